@@ -9,7 +9,7 @@ const INPUTS: &[&str] =
     &["Cargo.lock", "*/src", "crates/*/src", "crates/*/build.rs", "crates/protocol/messages", "scenarios", "vendor"];
 
 /// The crates that only run on a real host.
-const NEVER_SIMULATED: &[&str] = &["crates/cli", "crates/supervisor"];
+const NEVER_SIMULATED: &[&str] = &["crates/administration", "crates/cli", "crates/console", "crates/supervisor"];
 
 /// Other files in those directories are snapshots, or left by an editor.
 const EXTENSIONS: &[&str] = &["json", "lock", "rs", "toml"];

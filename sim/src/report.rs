@@ -20,21 +20,18 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 const PAGE: &str = include_str!("report/report.html");
-const STYLE: &str = include_str!("report/report.css");
+const STYLES: [&str; 2] = [timeline::STYLE, include_str!("report/report.css")];
 /// The scripts, each of which uses only the earlier ones.
-const SCRIPTS: [&str; 4] = [
-    include_str!("report/plot.js"),
-    include_str!("report/records.js"),
-    include_str!("report/timeline.js"),
-    include_str!("report/report.js"),
-];
+const SCRIPTS: [&str; 3] = [timeline::SCRIPT, include_str!("report/records.js"), include_str!("report/report.js")];
 
 /// Renders the report.
 pub fn html(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> String {
     // A `<` in a string could close the script element that contains the data.
     let data = data(summary, scenario, outcome).to_string().replace('<', "\\u003c");
     // The data is last, because its text could contain a placeholder.
-    PAGE.replacen("/* STYLE */", STYLE, 1).replacen("/* SCRIPT */", &SCRIPTS.concat(), 1).replacen("\"DATA\"", &data, 1)
+    PAGE.replacen("/* STYLE */", &STYLES.concat(), 1)
+        .replacen("/* SCRIPT */", &SCRIPTS.concat(), 1)
+        .replacen("\"DATA\"", &data, 1)
 }
 
 fn micros(seconds: f64) -> i64 {

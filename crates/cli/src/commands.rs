@@ -12,6 +12,7 @@ mod bootstrap;
 mod cluster;
 mod completion;
 mod config;
+mod console;
 mod consume;
 mod dev;
 mod doctor;
@@ -57,6 +58,7 @@ enum Command {
     Server(server::ServerArgs),
     Storage(storage::StorageArgs),
     Cluster(cluster::ClusterArgs),
+    Console(console::ConsoleArgs),
     Topic(topic::TopicArgs),
     Config(config::ConfigArgs),
     Produce(produce::ProduceArgs),
@@ -164,6 +166,7 @@ pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
         Some(Command::Server(command)) => command.run(log_options),
         Some(Command::Storage(command)) => command.run(),
         Some(Command::Cluster(command)) => command.run(),
+        Some(Command::Console(command)) => command.run(),
         Some(Command::Topic(command)) => command.run(),
         Some(Command::Config(command)) => command.run(),
         Some(Command::Produce(command)) => command.run(),

@@ -5,7 +5,6 @@ mod acls;
 mod client_config;
 mod commands;
 mod committer;
-mod consumer_groups;
 mod deliveries;
 mod environment;
 mod health;
@@ -13,7 +12,6 @@ mod http;
 mod kafka_tools;
 mod logging;
 mod node_process;
-mod open_transactions;
 mod output;
 mod processes;
 mod properties;
@@ -21,6 +19,7 @@ mod session;
 #[cfg(any(test, not(feature = "simulation")))]
 #[cfg_attr(feature = "simulation", expect(dead_code, reason = "a build with the simulator only tests this module"))]
 mod simulator;
+mod transaction_hints;
 
 use clap::Parser;
 use std::process::ExitCode;

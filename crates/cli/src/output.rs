@@ -1,5 +1,7 @@
 //! Command output: tables, JSON, progress and one-line error messages.
 
+pub use administration::text::{comma_list, count};
+
 use comfy_table::{Table, presets};
 use serde::Serialize;
 use serde_json::Value;
@@ -166,19 +168,9 @@ pub fn flag(format: OutputFormat, is_set: bool, [set, unset]: [&str; 2]) -> Valu
     }
 }
 
-/// Returns a number with a noun, which gets an `s` unless the number is 1.
-pub fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
 /// Returns the JSON key of a table's heading.
 pub fn json_key(heading: &str) -> String {
     heading.to_lowercase().replace(['-', ' '], "_")
-}
-
-/// Formats items as a comma-separated list without spaces.
-pub fn comma_list<T: ToString>(items: &[T]) -> String {
-    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 /// Formats a value as a table cell. A map of lists becomes `orders:0,1;payments:2`.

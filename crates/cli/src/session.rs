@@ -8,15 +8,12 @@
 mod names;
 mod watch;
 
+pub use administration::health::AddressOrigin;
 pub use names::did_you_mean;
 pub use watch::{Access, Activity, Dependency, PendingWork};
 
-use crate::{
-    commands::ADMIN_TIMEOUT,
-    health::{self, LocalNodes, Probe, ProbePlan},
-    logging::announce,
-    output::CliError,
-};
+use crate::{commands::ADMIN_TIMEOUT, health, logging::announce, output::CliError};
+use administration::health::{LocalNodes, Probe, ProbePlan, connection_problem};
 use client::{
     BrokerId,
     admin::Admin,
@@ -30,29 +27,6 @@ use supervisor::{LocalCluster, NodeState};
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-
-/// Where the bootstrap addresses come from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AddressOrigin {
-    /// An option of the command.
-    CommandLine,
-    /// A variable, a file or a profile with this description, which the user may have forgotten.
-    Setting(&'static str),
-    /// The directory of a local cluster. While that is stopped, a server at its addresses is another cluster's.
-    Directory,
-    /// Nothing names a cluster.
-    Default,
-}
-
-impl AddressOrigin {
-    /// Returns what to append to a message about an address.
-    pub fn remark(self) -> String {
-        match self {
-            Self::Setting(name) => format!(" (the address is from {name})"),
-            Self::CommandLine | Self::Directory | Self::Default => String::new(),
-        }
-    }
-}
 
 /// The cluster that a command is meant for.
 #[derive(Clone)]
@@ -79,7 +53,7 @@ impl ClusterTarget {
 
     /// Returns the current states of the nodes, if the cluster is a local one.
     pub async fn local_nodes(&self) -> Option<LocalNodes> {
-        Some(Box::pin(LocalNodes::observe(self.local.as_ref()?)).await)
+        Some(Box::pin(health::observe(self.local.as_ref()?)).await)
     }
 
     /// Returns the bootstrap addresses at which the cluster can be, given the states of its nodes.
@@ -120,7 +94,7 @@ impl Session {
             if let Some(Probe { address, result: Ok(reply) }) = probes.iter().find(|probe| probe.result.is_ok()) {
                 break (address.clone(), reply.brokers.values().cloned().collect::<Vec<String>>(), local);
             }
-            let problem = health::connection_problem(&probes, target.origin, local.as_ref());
+            let problem = connection_problem(&probes, target.origin, local.as_ref());
             let remaining = limit.saturating_sub(started_at.elapsed());
             if remaining.is_zero() || problem.is_permanent && target.wait.is_none() {
                 return Err(CliError::new(problem.message));

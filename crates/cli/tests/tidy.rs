@@ -13,6 +13,7 @@ use std::{
 /// The workspace crates that each crate may depend on. `cli` may depend on all of them.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("code-version", &[]),
+    ("timeline", &[]),
     ("macros", &[]),
     ("instrumentation", &["macros"]),
     ("protocol", &[]),
@@ -23,6 +24,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("client", &["protocol", "runtime", "security"]),
     ("history", &["protocol", "client", "runtime"]),
     ("scenario", &["protocol", "metadata", "transactions", "client", "history"]),
+    ("administration", &["protocol", "metadata", "client", "runtime"]),
+    ("console", &["protocol", "client", "scenario", "administration", "timeline", "runtime"]),
     ("requests", &["protocol", "metadata", "runtime", "security"]),
     ("controller", &["protocol", "metadata", "client", "requests", "runtime", "security", "instrumentation"]),
     ("groups", &["protocol", "instrumentation"]),
@@ -43,7 +46,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("node", &["protocol", "metadata", "storage", "controller", "broker", "runtime", "security"]),
-    ("supervisor", &["protocol", "metadata", "client", "scenario", "node", "runtime", "security"]),
+    ("supervisor", &["protocol", "metadata", "client", "administration", "scenario", "node", "runtime", "security"]),
     (
         "sim",
         &[
@@ -51,6 +54,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "scenario",
             "node",
             "code-version",
+            "timeline",
             "security",
             "protocol",
             "metadata",

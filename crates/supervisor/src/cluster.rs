@@ -5,9 +5,9 @@ mod nodes;
 mod processes;
 mod properties;
 
+pub use administration::health::NodeState;
 pub use lock::DirectoryLock;
 pub use nodes::{LocalNode, ProcessRoles};
-pub use processes::NodeState;
 pub(crate) use processes::{kill_all_in, kill_in};
 pub use properties::{check_property, is_managed_key};
 
@@ -341,6 +341,16 @@ impl LocalCluster {
     /// Returns the URL of the control API, or `None` if no supervisor is running.
     pub fn control_address(&self) -> Option<String> {
         Some(detached::running_supervisor(&self.folder)?.address)
+    }
+
+    /// Returns the URL of the console, if a detached supervisor serves one.
+    pub fn console_address(&self) -> Option<String> {
+        detached::running_supervisor(&self.folder)?.detached?.console
+    }
+
+    /// Returns the port that the console prefers: below that of the control API, or else in its block.
+    pub fn console_port(&self) -> u16 {
+        if self.base_port.is_some() { self.control_port.saturating_sub(1) } else { self.control_port.saturating_add(2) }
     }
 
     /// Returns the ids of all nodes.

@@ -12,9 +12,12 @@ use runtime::{task, time};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use std::{
-    fs::File,
+    fs::{File, Permissions},
     io::Write,
-    os::unix::{fs::MetadataExt, process::CommandExt},
+    os::unix::{
+        fs::{MetadataExt, PermissionsExt},
+        process::CommandExt,
+    },
     path::Path,
     process::{Command, Stdio},
     time::Duration,
@@ -32,7 +35,16 @@ pub(crate) struct SupervisorAddress {
     /// The URL of the control API.
     pub(crate) address: String,
     /// Only of a detached supervisor. The others belong to a test.
-    pid: Option<u32>,
+    #[serde(flatten)]
+    pub(crate) detached: Option<DetachedProcess>,
+}
+
+/// The process of a detached supervisor.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DetachedProcess {
+    pid: u32,
+    /// The URL of the console that the process also serves, with its token.
+    pub(crate) console: Option<String>,
 }
 
 /// The right to supervise a cluster.
@@ -48,8 +60,10 @@ impl SupervisorLock {
         Ok(Self(file))
     }
 
-    pub(crate) fn announce(&self, address: &str, is_detached: bool) -> Result<(), SupervisorError> {
-        let contents = SupervisorAddress { address: address.to_owned(), pid: is_detached.then(std::process::id) };
+    pub(crate) fn announce(&self, address: &str, detached: Option<DetachedProcess>) -> Result<(), SupervisorError> {
+        // The console's token stands for the cluster's credentials.
+        self.0.set_permissions(Permissions::from_mode(0o600))?;
+        let contents = SupervisorAddress { address: address.to_owned(), detached };
         Ok((&self.0).write_all(&serde_json::to_vec(&contents).map_err(SupervisorError::failed)?)?)
     }
 }
@@ -89,11 +103,13 @@ pub async fn ensure_running(cluster: &LocalCluster) -> Result<ControlClient, Sup
 
 /// Supervises the cluster in `folder` until the process is terminated. If someone deletes or replaces the directory, it
 /// kills the nodes, which no command could find any more and which would write into the new one, and returns.
+/// `console` is the URL that [`LocalCluster::console_address`] returns meanwhile.
 ///
 /// # Errors
 /// The cluster has another supervisor, or a port of the proxy is in use.
-pub async fn run(folder: &Path) -> Result<(), SupervisorError> {
-    let supervisor = Supervisor::start(LocalCluster::open(folder)?, true).await?;
+pub async fn run(folder: &Path, console: Option<String>) -> Result<(), SupervisorError> {
+    let process = DetachedProcess { pid: std::process::id(), console };
+    let supervisor = Supervisor::start(LocalCluster::open(folder)?, Some(process)).await?;
     let cluster = supervisor.cluster();
     // While this is open, no other directory gets its inode.
     let directory = File::open(cluster.folder())?;
@@ -130,7 +146,8 @@ pub async fn run(folder: &Path) -> Result<(), SupervisorError> {
 /// # Errors
 /// The process cannot be signalled.
 pub fn stop(cluster: &LocalCluster) -> Result<(), SupervisorError> {
-    let pid = running_supervisor(cluster.folder()).and_then(|running| Pid::from_raw(running.pid?.try_into().ok()?));
+    let pid =
+        running_supervisor(cluster.folder()).and_then(|running| Pid::from_raw(running.detached?.pid.try_into().ok()?));
     let Some(pid) = pid else { return Ok(()) };
     kill_process(pid, Signal::KILL).map_err(|error| SupervisorError::failed(format!("the supervisor: {error}")))?;
     Ok(File::open(cluster.folder().join(ADDRESS_FILE))?.lock_shared()?)

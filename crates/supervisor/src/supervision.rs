@@ -9,7 +9,7 @@ pub use selection::SelectorContext;
 
 use crate::{
     DIRECTORY_VARIABLE, LocalCluster, NodeState, SupervisorError, control,
-    detached::SupervisorLock,
+    detached::{DetachedProcess, SupervisorLock},
     files,
     proxy::{CLIENTS, FaultStatus, Link, LinkFault, Proxy, RANK, links},
 };
@@ -59,7 +59,10 @@ pub struct Supervisor {
 
 impl Supervisor {
     /// Opens the ports of the proxy and of the control API. Starts no node.
-    pub(crate) async fn start(mut cluster: LocalCluster, is_detached: bool) -> Result<Arc<Self>, SupervisorError> {
+    pub(crate) async fn start(
+        mut cluster: LocalCluster,
+        detached: Option<DetachedProcess>,
+    ) -> Result<Arc<Self>, SupervisorError> {
         let lock = SupervisorLock::acquire(cluster.folder()).await?;
         // The proxy needs two descriptors for each connection. It serves fewer if this fails.
         runtime::descriptors::raise_limit().ok();
@@ -87,7 +90,7 @@ impl Supervisor {
             lock,
         });
         task::spawn("control-api", runtime::http::serve(listener, control::router(supervisor.clone()), stopping));
-        supervisor.lock.announce(&supervisor.address, is_detached)?;
+        supervisor.lock.announce(&supervisor.address, detached)?;
         Ok(supervisor)
     }
 

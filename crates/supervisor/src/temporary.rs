@@ -44,7 +44,7 @@ impl TemporaryCluster {
         command.process_group(0).args(["cluster", "watchdog", "--dir"]).arg(folder.path().canonicalize()?);
         let watchdog = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let cluster = LocalCluster::create_as(&folder.keep(), plan, true).await?;
-        Ok(Self { supervisor: Supervisor::start(cluster, false).await?, watchdog })
+        Ok(Self { supervisor: Supervisor::start(cluster, None).await?, watchdog })
     }
 
     /// Kills the nodes for good, and deletes their files.

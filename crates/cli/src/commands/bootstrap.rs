@@ -3,11 +3,11 @@
 use super::profile;
 use crate::{
     client_config,
-    health::is_same_address,
     output::CliError,
     properties,
     session::{AddressOrigin, ClusterTarget, Session},
 };
+use administration::health::is_same_address;
 use client::{ConnectionOptions, cluster::ClusterOptions};
 use metadata::config::duration;
 use std::{

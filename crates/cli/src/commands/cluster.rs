@@ -90,7 +90,7 @@ enum Command {
     Stop(SelectorArgs),
     /// Kill all nodes, and delete the cluster with all its data
     Purge,
-    /// Run the proxy and the control API
+    /// Run the proxy, the control API and the console
     #[command(hide = true)]
     Supervise,
     /// Clean up after a temporary cluster when standard input ends
@@ -126,12 +126,20 @@ impl ClusterArgs {
                 Command::Upgrade(upgrade) => upgrade.run(self.dir.as_deref()).await?,
                 Command::Stop(selector) => nodes::stop(&nodes::open_locked(&dir).await?.0, &selector).await?,
                 Command::Purge => nodes::purge(&nodes::open_locked(&dir).await?.0).await?,
-                Command::Supervise => detached::run(&dir).await?,
+                Command::Supervise => supervise(&dir).await?,
                 Command::Watchdog => supervisor::run_watchdog(&dir).await?,
             }
             Ok(ExitCode::SUCCESS)
         })
     }
+}
+
+/// The cluster does not depend on its console.
+async fn supervise(dir: &Path) -> Result<(), CliError> {
+    let (_trigger, stop) = runtime::sync::shutdown();
+    let console = super::console::serve_local(dir, stop).await;
+    let console = console.inspect_err(|error| tracing::error!(%error, "console failed to start")).ok();
+    Ok(detached::run(dir, console).await?)
 }
 
 /// Opens the cluster each time, because it may get another broker.

@@ -3,11 +3,11 @@
 use super::BootstrapArgs;
 use crate::{
     committer::OffsetCommitter,
-    consumer_groups::iso8601,
     logging::announce,
     output::{BROKEN_PIPE, CliError, OutputFormat, stdout_error},
     session::{Access, Activity, Dependency, PendingWork, Session},
 };
+use administration::records::{self, RecordFilter};
 use client::{
     PartitionName,
     cluster::{ConnectionPurpose, Leader},
@@ -16,13 +16,11 @@ use client::{
         GroupProtocol, IsolationLevel, OffsetResetStrategy, PositionError, RebalanceListener, group::ListenerFuture,
     },
 };
-use metadata::config::duration;
 use protocol::ids::{Offset, PartitionIndex, WallMillis};
 use runtime::{
     task::{self, block_on_real},
     time,
 };
-use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{BufWriter, IsTerminal, Write},
@@ -46,7 +44,7 @@ type Offsets = BTreeMap<PartitionName, Offset>;
 /// Consume a topic and print its records
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer"
+    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --from-beginning --exit --grep A-1042\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer"
 )]
 pub struct ConsumeArgs {
     #[command(flatten)]
@@ -71,12 +69,21 @@ pub struct ConsumeArgs {
     from_offset: Option<i64>,
     /// Start at the first record at or after this time: 2026-11-29T08:30 (UTC unless it ends in an offset such as
     /// +01:00), or an age such as 10m
-    #[arg(long, value_name = "TIME", value_parser = start_time, conflicts_with_all = ["from_beginning", "group"])]
+    #[arg(long, value_name = "TIME", value_parser = records::start_time, conflicts_with_all = ["from_beginning", "group"])]
     from_time: Option<WallMillis>,
     /// Which records of transactions to print (isolation.level)
     #[arg(long, value_enum, default_value = "read_uncommitted")]
     isolation: IsolationArg,
-    /// Exit after this many records
+    /// Print only the records that have this text in their key, their value or a header
+    #[arg(long, value_name = "TEXT", conflicts_with = "group", allow_hyphen_values = true)]
+    grep: Option<String>,
+    /// Read the text of --grep as a regular expression
+    #[arg(long, requires = "grep")]
+    regex: bool,
+    /// Ignore the case of the text of --grep
+    #[arg(long, short, requires = "grep")]
+    ignore_case: bool,
+    /// Exit after printing this many records
     #[arg(long, short = 'n', value_name = "COUNT")]
     max_records: Option<u64>,
     /// Exit on reaching the current end of the topic; with read_committed, that is the first open transaction
@@ -110,13 +117,6 @@ enum IsolationArg {
     ReadUncommitted,
     /// Skip aborted transactions, and wait for open ones to end
     ReadCommitted,
-}
-
-fn start_time(text: &str) -> Result<WallMillis, String> {
-    let ago = |age: Duration| WallMillis(time::wall_now() - i64::try_from(age.as_millis()).unwrap_or(i64::MAX));
-    let time = iso8601::time(text).or_else(|error| duration::parse(text).map(ago).map_err(|_| error));
-    // ListOffsets gives negative timestamps special meanings.
-    time.map(|time| time.max(WallMillis(0))).map_err(|error| error + ", or an age such as 10m")
 }
 
 /// Marks the time in which a condition does not hold as pending work. A consumer that is only idle has not stalled.
@@ -190,13 +190,15 @@ async fn poll_and_reset(consumer: &Consumer, timeout: Duration) -> Result<Vec<Co
 impl ConsumeArgs {
     /// Runs the consumer. A closed output pipe ends it successfully.
     pub fn run(self) -> Result<ExitCode, CliError> {
+        let filter = self.grep.as_ref().map(|text| RecordFilter::new(text, self.regex, self.ignore_case));
+        let filter = filter.transpose().map_err(CliError::usage)?;
         let result = block_on_real(async {
             let session = self.bootstrap.connect().await?;
             let partition = self.partition.map(PartitionIndex);
             session.watch(self.dependency(), session.require_topic(&self.topic, partition)).await?;
             match &self.group {
                 Some(group) => Box::pin(self.consume_in_group(&session, group)).await,
-                None => Box::pin(self.consume(&session)).await,
+                None => Box::pin(self.consume(&session, filter.as_ref())).await,
             }
         });
         match result {
@@ -271,7 +273,7 @@ impl ConsumeArgs {
         Ok(())
     }
 
-    async fn consume(&self, session: &Session) -> Result<(), CliError> {
+    async fn consume(&self, session: &Session, filter: Option<&RecordFilter>) -> Result<(), CliError> {
         let options = ConsumerOptions { auto_offset_reset: None, ..self.options() };
         let consumer = Consumer::new(session.cluster.clone(), options);
         let (from, mut ends) = session.watch(self.dependency(), self.find_offsets(session, &consumer)).await?;
@@ -296,6 +298,9 @@ impl ConsumeArgs {
                         started.contains(&record.partition)
                             || record.timestamp >= time && started.insert(record.partition)
                     });
+                }
+                if let Some(filter) = filter {
+                    records.retain(|it| filter.matches(it.key.as_deref(), it.value.as_deref(), &it.headers));
                 }
                 for record in records.iter().take(usize::try_from(remaining).unwrap_or(usize::MAX)) {
                     self.print(record, &mut out).map_err(stdout_error)?;
@@ -350,21 +355,7 @@ impl ConsumeArgs {
     fn print(&self, record: &ConsumerRecord, out: &mut impl Write) -> std::io::Result<()> {
         let text = |bytes: &bytes::Bytes| String::from_utf8_lossy(bytes).into_owned();
         if self.output == OutputFormat::Json {
-            let headers: serde_json::Map<String, serde_json::Value> = record
-                .headers
-                .iter()
-                .map(|header| (header.key.to_string(), header.value.as_ref().map(text).into()))
-                .collect();
-            let object = json!({
-                "topic": &*record.topic,
-                "partition": record.partition.0,
-                "offset": record.offset.0,
-                "timestamp": record.timestamp.0,
-                "key": record.key.as_ref().map(text),
-                "value": record.value.as_ref().map(text),
-                "headers": headers,
-            });
-            return writeln!(out, "{object}");
+            return writeln!(out, "{}", records::to_json(record));
         }
         if self.verbose {
             let ConsumerRecord { topic, partition, offset, timestamp, .. } = record;

@@ -33,8 +33,11 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
         let cluster_id = existing.map_or_else(random_cluster_id, |meta| meta.cluster_id);
         node.format(&cluster_id, true, &security.scram_users()?).await?;
         println!("gregor {}   DEVELOPMENT MODE: single node, localhost only", env!("CARGO_PKG_VERSION"));
-        println!("  kafka  localhost:9092      http  http://localhost:9644");
-        println!("  data   ./{folder}   stop  Ctrl-C");
+        println!("  kafka    localhost:9092      http  http://localhost:9644");
+        let (_trigger, stop) = runtime::sync::shutdown();
+        let console = super::console::serve_development("localhost:9092", security.client_file(), stop).await?;
+        println!("  console  {console}");
+        println!("  data     ./{folder}   stop  Ctrl-C");
         print!("{}", security.instructions());
         node_process::serve(&node, NodeSignals::install()?, || {
             println!("ready in {} ms", started_at.elapsed().as_millis())

@@ -3,10 +3,11 @@
 
 use super::BootstrapArgs;
 use crate::{
-    health::{ClusterHealth, Probe, REPORT_TIMEOUT, SurveyScope},
+    health::{self, REPORT_TIMEOUT},
     output::{self, CliError, OutputFormat},
     session::{ClusterTarget, WaitNotice},
 };
+use administration::health::{ClusterHealth, Probe, SurveyScope};
 use client::BrokerId;
 use runtime::{task::block_on_real, time};
 use serde_json::{Value, json};
@@ -36,16 +37,18 @@ pub struct DoctorArgs {
 }
 
 impl DoctorArgs {
-    /// Runs the checks, and exits with [`ClusterHealth::exit_code`].
+    /// Runs the checks, and exits with [`health::exit_code`].
     pub fn run(self) -> Result<ExitCode, CliError> {
         let health = block_on_real(survey(&self.bootstrap.target()?));
         let others = health.bootstrap.iter().filter(|it| health.brokers.values().all(|one| one.address != it.address));
         let brokers = health.brokers.iter().map(|(id, probe)| row(probe, Some(*id)));
         let rows: Vec<_> = others.map(|probe| row(probe, None)).chain(brokers).collect();
         match self.output {
-            OutputFormat::Json => health.print_json(json!({ "addresses": output::json_rows(&HEADINGS, &rows) }))?,
+            OutputFormat::Json => {
+                health::print_json(&health, json!({ "addresses": output::json_rows(&HEADINGS, &rows) }))?
+            }
             OutputFormat::Table => {
-                health.print_verdict();
+                health::print_verdict(&health);
                 // Otherwise the verdict has named every address.
                 if !health.brokers.is_empty() {
                     println!();
@@ -53,7 +56,7 @@ impl DoctorArgs {
                 }
             }
         }
-        Ok(health.exit_code())
+        Ok(health::exit_code(&health))
     }
 }
 
@@ -62,7 +65,7 @@ impl DoctorArgs {
 async fn survey(target: &ClusterTarget) -> ClusterHealth {
     let (started_at, mut notice) = (time::now(), WaitNotice::default());
     loop {
-        let health = Box::pin(ClusterHealth::survey(target, &SurveyScope::Everything, REPORT_TIMEOUT)).await;
+        let health = Box::pin(health::survey(target, &SurveyScope::Everything, REPORT_TIMEOUT)).await;
         match health.problems().into_iter().next() {
             Some(worst) if target.wait.is_some_and(|wait| started_at.elapsed() < wait) => notice.show(worst.message),
             Some(_) if health.may_have_undetected_failure() && started_at.elapsed() < FAILURE_DETECTION => {}

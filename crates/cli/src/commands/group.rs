@@ -5,10 +5,10 @@ mod reset;
 
 use super::BootstrapArgs;
 use crate::{
-    consumer_groups::{ConsumerGroupService, TopicScope},
     output::{self, CliError, OutputFormat},
     session::{Access, Dependency, did_you_mean},
 };
+use administration::consumer_groups::{ConsumerGroupService, TopicScope};
 use clap::Subcommand;
 use client::{
     PartitionName,

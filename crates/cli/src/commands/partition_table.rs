@@ -1,9 +1,7 @@
 //! The table of partitions that `gregor topic describe` and `gregor cluster status` print.
 
-use crate::{
-    health::is_under_replicated,
-    output::{OutputFormat, count},
-};
+use crate::output::{OutputFormat, count};
+use administration::health::is_under_replicated;
 use client::{BrokerId, admin::TopicDescription};
 use serde::Serialize;
 use serde_json::Value;

@@ -5,11 +5,11 @@ use super::{
     partition_table::{self, InternalTopics},
 };
 use crate::{
-    health::leaderless,
-    open_transactions,
     output::{self, ChangeReport, CliError, OutputFormat},
     session::{Dependency, Session},
+    transaction_hints,
 };
+use administration::health::leaderless;
 use clap::Subcommand;
 use client::{
     ErrorCode, PartitionName,
@@ -261,6 +261,6 @@ async fn describe(session: &Session, names: &[String], format: OutputFormat) -> 
         let partitions = topic.partitions.iter().filter(|it| it.leader.is_some_and(|id| !session.has_fault(id)));
         led.extend(partitions.map(|partition| PartitionName::new(name, partition.partition)));
     }
-    open_transactions::print_blocking(&session.admin, &led).await;
+    transaction_hints::print_blocking(&session.admin, &led).await;
     Ok(())
 }

@@ -2,10 +2,12 @@
 
 use super::BootstrapArgs;
 use crate::{
-    consumer_groups::by_topic,
-    open_transactions::{self, Diagnosis},
     output::{self, ChangeReport, CliError, OutputFormat},
     session::{Access, Dependency, Session, did_you_mean},
+};
+use administration::{
+    consumer_groups::by_topic,
+    open_transactions::{self, Diagnosis},
 };
 use clap::Subcommand;
 use client::{

@@ -10,10 +10,8 @@ use super::{
     BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, broker_message, check_invalid_args, milliseconds,
     options::{OptionSpec, ToolOptions},
 };
-use crate::{
-    consumer_groups::{ConsumerGroupService, TopicScope},
-    output::CliError,
-};
+use crate::output::CliError;
+use administration::consumer_groups::{ConsumerGroupService, TopicScope};
 use client::{
     ClientError, PartitionName,
     admin::{GroupState, GroupType},

@@ -4,10 +4,8 @@ use super::{
     BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, broker_message, check_invalid_args,
     options::{OptionError, OptionSpec, ToolOptions},
 };
-use crate::{
-    open_transactions::{self, OpenTransaction},
-    output::{CliError, comma_list},
-};
+use crate::output::{CliError, comma_list};
+use administration::open_transactions::{self, OpenTransaction};
 use client::{
     ClientError, PartitionName,
     admin::{Admin, ProducerDescription, TransactionFilter},

@@ -1,11 +1,8 @@
 //! Watches a running command, and explains or ends a stall.
 
 use super::{ClusterTarget, PROBE_TIMEOUT, RETRY_PAUSE, Session, WaitNotice};
-use crate::{
-    health::{ClusterHealth, LocalNodes, Problem, SurveyScope},
-    logging::announce,
-    output::CliError,
-};
+use crate::{health, logging::announce, output::CliError};
+use administration::health::{ClusterHealth, LocalNodes, Problem, SurveyScope};
 use client::PartitionIndex;
 use protocol::{topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
 use runtime::time;
@@ -175,13 +172,13 @@ impl Session {
     }
 
     async fn survey(&self, scope: &SurveyScope) -> ClusterHealth {
-        let health = Box::pin(ClusterHealth::survey(&self.target, scope, PROBE_TIMEOUT)).await;
+        let health = Box::pin(health::survey(&self.target, scope, PROBE_TIMEOUT)).await;
         if self.other_brokers.is_empty() || health.bootstrap.iter().any(|probe| probe.result.is_ok()) {
             return health;
         }
         // The clients carry on with the other brokers.
         let target = ClusterTarget { options: self.options(), ..self.target.clone() };
-        Box::pin(ClusterHealth::survey(&target, scope, PROBE_TIMEOUT)).await
+        Box::pin(health::survey(&target, scope, PROBE_TIMEOUT)).await
     }
 
     /// Reports the cause of each stall, and returns the one for which the work is abandoned.

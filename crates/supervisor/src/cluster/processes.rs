@@ -2,7 +2,7 @@
 //! supervisor can both start and signal them.
 
 use super::{LocalCluster, plaintext_options};
-use crate::{ControlClient, SupervisorError, files, wait_until};
+use crate::{ControlClient, NodeState, SupervisorError, files, wait_until};
 use client::{ClientError, Connection};
 use futures_util::future::try_join_all;
 use metadata::config::{Properties, PropertyOrigin};
@@ -11,7 +11,6 @@ use protocol::messages::DescribeClusterRequest;
 use runtime::{disk::Disk, net::Stream, task};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use scenario::FIRST_CONTROLLER;
-use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     ffi::OsString,
@@ -25,40 +24,6 @@ use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, Upda
 /// The time that a node has to start accepting connections, and to exit.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// What faults have done to a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum NodeState {
-    /// Nothing.
-    Running,
-    /// Its process is stopped by SIGSTOP.
-    Paused,
-    /// The proxy cuts it off from a majority of the controllers.
-    Isolated,
-    /// The proxy cuts the clients off from it.
-    CutFromClients,
-    /// It has no process.
-    Down,
-}
-
-impl NodeState {
-    /// Returns whether a node in this state takes part in the cluster.
-    pub(crate) fn is_connected(self) -> bool {
-        matches!(self, Self::Running | Self::CutFromClients)
-    }
-
-    /// Returns the name in the control API.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Paused => "paused",
-            Self::Isolated => "isolated",
-            Self::CutFromClients => "cut-from-clients",
-            Self::Down => "down",
-        }
-    }
-}
 
 impl LocalCluster {
     /// Returns the process id of a node, or `None` if it is not running.

@@ -57,8 +57,8 @@ impl ControlClient {
         self.nodes(Method::GET, &format!("nodes/{encoded}?{query}"), None).await
     }
 
-    /// Injects the network fault with this name.
-    pub async fn cut(&self, fault: &str, ids: &[i32]) -> Result<(), SupervisorError> {
+    /// Injects the fault of nodes with this name.
+    pub async fn inject(&self, fault: &str, ids: &[i32]) -> Result<(), SupervisorError> {
         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
         self.nodes(Method::POST, &format!("nodes/{}/{fault}", ids.join(",")), None).await.map(drop)
     }

@@ -103,7 +103,7 @@ pub(super) async fn cut(
     }
     let ids = selector.resolve(cluster).await?;
     require_running(cluster)?;
-    detached::ensure_running(cluster).await?.cut(fault, &ids).await?;
+    detached::ensure_running(cluster).await?.inject(fault, &ids).await?;
     report(&ids, &ids, &format!("is {state} until `gregor cluster heal`"));
     Ok(())
 }

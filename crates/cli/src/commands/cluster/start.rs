@@ -192,7 +192,11 @@ impl StartArgs {
         }
         drop(lock);
         match self.output {
-            OutputFormat::Json => print_json(&supervisor.describe().await?)?,
+            OutputFormat::Json => {
+                let mut described = supervisor.describe().await?;
+                described["console"] = cluster.console_address().into();
+                print_json(&described)?;
+            }
             OutputFormat::Table => self.print_summary(&cluster, dir).await?,
         }
         if let Some(signals) = signals {
@@ -234,6 +238,9 @@ impl StartArgs {
         status::print_nodes(cluster, OutputFormat::Table).await?;
         println!("\nbootstrap servers  {}", cluster.bootstrap().join(","));
         println!("control API        {}", cluster.control_address().unwrap_or_default());
+        if let Some(address) = cluster.console_address() {
+            println!("console            {address}");
+        }
         print!("{}", cluster.security().instructions());
         if dir != supervisor::default_directory() {
             println!("for other commands: export {}={}", supervisor::DIRECTORY_VARIABLE, cluster.folder().display());

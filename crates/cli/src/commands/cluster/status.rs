@@ -2,10 +2,11 @@
 
 use crate::{
     commands::partition_table::{self, InternalTopics},
-    health::{ClusterHealth, LocalNodes, REPORT_TIMEOUT, SurveyScope},
+    health::{self, REPORT_TIMEOUT},
     output::{self, CliError, OutputFormat},
     session::ClusterTarget,
 };
+use administration::health::{ClusterHealth, LocalNodes, SurveyScope};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use supervisor::{LocalCluster, LocalNode};
@@ -29,9 +30,9 @@ const NODE_COLUMNS: [(&str, &str); 8] = [
 /// The cluster's credentials cannot be read.
 pub async fn run(cluster: &LocalCluster, format: OutputFormat) -> Result<ExitCode, CliError> {
     let target = ClusterTarget::local(cluster)?;
-    let nodes = LocalNodes::observe(cluster).await;
+    let nodes = health::observe(cluster).await;
     let health = match nodes.is_running() {
-        true => Box::pin(ClusterHealth::survey(&target, &SurveyScope::Everything, REPORT_TIMEOUT)).await,
+        true => Box::pin(health::survey(&target, &SurveyScope::Everything, REPORT_TIMEOUT)).await,
         // Another cluster may listen on its ports.
         false => ClusterHealth::without_replies(Some(nodes.clone())),
     };
@@ -39,13 +40,16 @@ pub async fn run(cluster: &LocalCluster, format: OutputFormat) -> Result<ExitCod
     let partitions = partition_table::rows(health.topics.iter().filter(|(_, topic)| !topic.is_internal), format);
     let internal = InternalTopics::of(&health.topics);
     match format {
-        OutputFormat::Json => health.print_json(json!({
-            "nodes": node_objects(cluster, nodes),
-            "partitions": output::json_rows(&partition_table::HEADINGS, &partitions),
-            "internal_topics": internal,
-        }))?,
+        OutputFormat::Json => health::print_json(
+            &health,
+            json!({
+                "nodes": node_objects(cluster, nodes),
+                "partitions": output::json_rows(&partition_table::HEADINGS, &partitions),
+                "internal_topics": internal,
+            }),
+        )?,
         OutputFormat::Table => {
-            health.print_verdict();
+            health::print_verdict(&health);
             println!();
             print_node_table(cluster, nodes, health.active_controller())?;
             if !partitions.is_empty() {
@@ -55,7 +59,7 @@ pub async fn run(cluster: &LocalCluster, format: OutputFormat) -> Result<ExitCod
             internal.print();
         }
     }
-    Ok(health.exit_code())
+    Ok(health::exit_code(&health))
 }
 
 /// Prints the table of the nodes.
@@ -63,10 +67,12 @@ pub async fn run(cluster: &LocalCluster, format: OutputFormat) -> Result<ExitCod
 /// # Errors
 /// The nodes cannot be serialized.
 pub async fn print_nodes(cluster: &LocalCluster, format: OutputFormat) -> Result<(), CliError> {
-    let nodes = LocalNodes::observe(cluster).await;
+    let nodes = health::observe(cluster).await;
     match format {
         OutputFormat::Json => output::print_json(&node_objects(cluster, &nodes)),
-        OutputFormat::Table => print_node_table(cluster, &nodes, nodes.active_controller(cluster).await),
+        OutputFormat::Table => {
+            print_node_table(cluster, &nodes, nodes.quorum(cluster.active_controller()).await.leader())
+        }
     }
 }
 

@@ -2,11 +2,11 @@
 
 use super::group_failure;
 use crate::{
-    consumer_groups::{ConsumerGroupService, PartitionLag, by_topic},
-    open_transactions,
     output::{self, CliError, OutputFormat},
     session::{Access, Dependency},
+    transaction_hints,
 };
+use administration::consumer_groups::{ConsumerGroupService, PartitionLag, by_topic};
 use client::{
     PartitionName,
     admin::{GroupDescription, GroupState},
@@ -108,7 +108,7 @@ async fn print_lags(
         "CLIENT-ID",
     ];
     output::print_rows(format, &headings, &rows)?;
-    open_transactions::print_blocking(&groups.admin, &Vec::from_iter(lagging)).await;
+    transaction_hints::print_blocking(&groups.admin, &Vec::from_iter(lagging)).await;
     Ok(())
 }
 

@@ -1,12 +1,11 @@
 //! `gregor group reset-offsets`: resets the committed offsets of a consumer group.
 
 use crate::{
-    consumer_groups::{
-        ConsumerGroupService, OffsetAdjustment, PartitionReset, ResetScope, ResetTarget, TopicScope, iso8601,
-        parse_plan,
-    },
     output::{self, CliError, OutputFormat},
     session::{Access, Dependency, Session},
+};
+use administration::consumer_groups::{
+    ConsumerGroupService, PartitionReset, ResetScope, ResetTarget, TopicScope, iso8601, parse_plan,
 };
 use protocol::ids::{Offset, WallMillis};
 use runtime::time;
@@ -150,12 +149,7 @@ impl ResetOffsetsArgs {
 }
 
 fn row(group: &str, reset: &PartitionReset) -> Vec<Value> {
-    let remark = reset.adjustment.map(|correction| match correction {
-        OffsetAdjustment::AboveEnd { requested } => format!("{requested} is above the log end offset"),
-        OffsetAdjustment::BelowStart { requested } => format!("{requested} is below the log start offset"),
-        OffsetAdjustment::NoRecordAfterTime => "no record at or after that time: using the log end offset".to_owned(),
-        OffsetAdjustment::NoCommittedOffset => "no committed offset: using the log end offset".to_owned(),
-    });
+    let remark = reset.adjustment.map(|adjustment| adjustment.to_string());
     vec![
         group.into(),
         (&*reset.partition.topic).into(),

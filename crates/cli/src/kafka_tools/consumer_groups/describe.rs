@@ -2,10 +2,10 @@
 
 use super::{COLUMN_MIN, MISSING, client_error, column_width, format_table, selected_groups};
 use crate::{
-    consumer_groups::{ConsumerGroupService, PartitionLag, by_topic},
     kafka_tools::options::ToolOptions,
     output::{CliError, comma_list},
 };
+use administration::consumer_groups::{ConsumerGroupService, PartitionLag, by_topic};
 use client::{
     PartitionName,
     admin::{ClusterDescription, GroupDescription, GroupState, MemberDescription},

@@ -2,13 +2,12 @@
 
 use super::{COLUMN_MIN, client_error, column_width, command_error, format_table, selected_groups, topics};
 use crate::{
-    consumer_groups::{
-        ConsumerGroupService, OffsetAdjustment, PartitionReset, ResetError, ResetScope, ResetTarget, iso8601,
-        parse_plan,
-    },
     kafka_tools::{broker_message, options::ToolOptions},
     output::{CliError, comma_list},
     properties,
+};
+use administration::consumer_groups::{
+    ConsumerGroupService, OffsetAdjustment, PartitionReset, ResetError, ResetScope, ResetTarget, iso8601, parse_plan,
 };
 use protocol::ids::{Offset, WallMillis};
 use runtime::time;

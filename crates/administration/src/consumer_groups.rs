@@ -1,0 +1,80 @@
+//! Consumer group administration: lag computation and offset resets.
+//!
+//! Its errors use gregor's wording rather than Kafka's.
+
+pub mod iso8601;
+mod lag;
+mod offset_reset;
+mod scope;
+
+pub use lag::PartitionLag;
+pub use offset_reset::{OffsetAdjustment, PartitionReset, ResetError, ResetTarget, parse_plan};
+pub use scope::{ResetScope, TopicScope, by_topic};
+
+use client::{
+    ClientError, PartitionName,
+    admin::Admin,
+    cluster::{Cluster, ClusterOptions},
+    consumer::{Consumer, ConsumerOptions},
+};
+use protocol::error_code::ErrorCode;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The timeout for fetching the first unread records to determine their age.
+const AGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A client for administering the consumer groups of one cluster.
+pub struct ConsumerGroupService {
+    /// The admin client for requests to coordinators and brokers.
+    pub admin: Admin,
+    /// The admin client for looking up record ages, which has a shorter timeout.
+    age_admin: Admin,
+    /// The consumer that looks up log start and end offsets.
+    consumer: Consumer,
+    timeout: Duration,
+}
+
+impl ConsumerGroupService {
+    /// Creates the client. Each request is limited to `timeout`.
+    pub fn new(options: ClusterOptions, timeout: Duration) -> Self {
+        let cluster = Cluster::new(options);
+        Self {
+            admin: Admin::new(cluster.clone(), timeout),
+            age_admin: Admin::new(cluster.clone(), timeout.min(AGE_TIMEOUT)),
+            consumer: Consumer::new(cluster, ConsumerOptions::default()),
+            timeout,
+        }
+    }
+
+    /// Returns the ids of all consumer groups.
+    pub async fn group_ids(&self) -> Result<BTreeSet<String>, ClientError> {
+        let listed = self.admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await?;
+        Ok(listed.into_iter().filter(|group| group.is_consumer_group()).map(|group| group.group_id).collect())
+    }
+
+    /// Returns every partition of these topics, and whether it has a leader. Unknown topics are skipped.
+    async fn partitions_of(&self, topics: BTreeSet<&str>) -> Result<BTreeMap<PartitionName, bool>, ClientError> {
+        let topics: Vec<String> = topics.into_iter().map(String::from).collect();
+        let mut found = BTreeMap::new();
+        // A broker would treat an empty list as a request for all topics.
+        if topics.is_empty() {
+            return Ok(found);
+        }
+        for (name, described) in self.admin.describe_topics(&topics).await? {
+            match described {
+                Ok(topic) => found.extend(
+                    topic
+                        .partitions
+                        .iter()
+                        .map(|partition| (PartitionName::new(&name, partition.partition), partition.leader.is_some())),
+                ),
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(found)
+    }
+}

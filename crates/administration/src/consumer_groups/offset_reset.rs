@@ -1,0 +1,324 @@
+//! Offset reset: computes a group's new offset for each partition, and commits it.
+//!
+//! A requested offset outside the log is clamped to the log's range, and the adjustment is reported
+//! (`GroupOffsetsResetter`).
+
+use super::{ConsumerGroupService, ResetScope, TopicScope};
+use client::{
+    ClientError, OffsetAndMetadata, PartitionName, admin::GroupState, consumer::group::offset_commit::OffsetMap,
+};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{Offset, PartitionIndex, WallMillis},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+/// The position to which a group's offsets are reset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ResetTarget {
+    /// The log start offset.
+    Earliest,
+    /// The log end offset.
+    Latest,
+    /// The same offset in every partition.
+    Offset(Offset),
+    /// The committed offset plus this number, which may be negative.
+    Shift(i64),
+    /// The first record with a timestamp at or after this time.
+    Time(WallMillis),
+    /// The committed offset, whose retention is extended by the new commit. Partitions without one get the log end
+    /// offset.
+    Current,
+    /// An explicit offset for each partition.
+    Plan(BTreeMap<PartitionName, Offset>),
+}
+
+/// The planned reset of one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionReset {
+    /// The topic and partition.
+    pub partition: PartitionName,
+    /// The currently committed offset, if any.
+    pub current: Option<Offset>,
+    /// The offset to commit.
+    pub new_offset: Offset,
+    /// The reason why the new offset differs from the requested one, if it does.
+    pub adjustment: Option<OffsetAdjustment>,
+}
+
+/// The reason why a new offset differs from the requested one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetAdjustment {
+    /// The requested offset is above the log end offset.
+    AboveEnd {
+        /// The offset before it was lowered to the log end offset.
+        requested: Offset,
+    },
+    /// The requested offset is below the log start offset.
+    BelowStart {
+        /// The offset before it was raised to the log start offset.
+        requested: Offset,
+    },
+    /// No record has a timestamp at or after the requested time, so the log end offset is used.
+    NoRecordAfterTime,
+    /// The group has no committed offset for the partition, so the log end offset is used.
+    NoCommittedOffset,
+}
+
+impl fmt::Display for OffsetAdjustment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::AboveEnd { requested } => write!(f, "{requested} is above the log end offset"),
+            Self::BelowStart { requested } => write!(f, "{requested} is below the log start offset"),
+            Self::NoRecordAfterTime => f.write_str("no record at or after that time: using the log end offset"),
+            Self::NoCommittedOffset => f.write_str("no committed offset: using the log end offset"),
+        }
+    }
+}
+
+/// The reason why an offset reset failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ResetError {
+    /// The group has active members, whose commits would overwrite the new offsets.
+    #[error(
+        "group {group} is {state}: offsets can be reset only while it has no active members; stop them, or wait \
+         for their sessions to expire (see `gregor group describe {group} --members`)"
+    )]
+    HasMembers {
+        /// The group whose offsets cannot be reset while it is active.
+        group: String,
+        /// The group's current state.
+        state: GroupState,
+    },
+    /// The topic does not exist.
+    #[error("topic {0} does not exist")]
+    UnknownTopic(String),
+    /// These partitions do not exist.
+    #[error("unknown partitions: {}", names(.0))]
+    UnknownPartitions(Vec<PartitionName>),
+    /// These partitions have no leader, so their start and end offsets are unknown.
+    #[error("no leader for {}: retry after a leader is elected", names(.0))]
+    NoLeaders(Vec<PartitionName>),
+    /// The group has no committed offsets from which to select the partitions.
+    #[error("group {0} has no committed offsets: select topics with --topic")]
+    NoCommittedOffsets(String),
+    /// The partition has no committed offset to shift.
+    #[error("{0}: the group has no committed offset to shift: specify an offset with --to-offset")]
+    NoOffsetToShift(PartitionName),
+    /// The coordinator rejected the offset commit for a partition.
+    #[error("{partition}: {error}")]
+    CommitRejected {
+        /// The partition whose commit was rejected.
+        partition: PartitionName,
+        /// The coordinator's error.
+        error: ClientError,
+    },
+    /// A request to the cluster failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+fn names(partitions: &[PartitionName]) -> String {
+    partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// Clamps the requested offset to the log's range, and returns the adjustment if there was one.
+fn clamp_to_log(requested: Offset, start: Offset, end: Offset) -> (Offset, Option<OffsetAdjustment>) {
+    match requested {
+        requested if requested > end => (end, Some(OffsetAdjustment::AboveEnd { requested })),
+        requested if requested < start => (start, Some(OffsetAdjustment::BelowStart { requested })),
+        requested => (requested, None),
+    }
+}
+
+/// Parses a reset plan in the CSV format that Kafka's tool exports: one `TOPIC,PARTITION,OFFSET` per line, optionally
+/// preceded by the group. Lines of other groups are skipped.
+///
+/// # Errors
+/// Returns a message that quotes the first malformed line.
+pub fn parse_plan(text: &str, group: &str) -> Result<BTreeMap<PartitionName, Offset>, String> {
+    let unquoted = |field: &str| match field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(inner) => inner.replace("\"\"", "\""),
+        None => field.trim().to_owned(),
+    };
+    let mut plan = BTreeMap::new();
+    for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
+        let invalid = || format!("line {}: expected TOPIC,PARTITION,OFFSET but found '{line}'", number + 1);
+        // Split from the right: a group ID may contain commas, but a topic name cannot.
+        let fields: Vec<&str> = line.rsplitn(4, ',').collect();
+        let &[offset, partition, topic, ..] = fields.as_slice() else { return Err(invalid()) };
+        let offset: i64 = unquoted(offset).parse().map_err(|_| invalid())?;
+        let partition: i32 = unquoted(partition).parse().map_err(|_| invalid())?;
+        if fields.get(3).is_none_or(|named| unquoted(named) == group) {
+            plan.insert(PartitionName::new(&unquoted(topic), PartitionIndex(partition)), Offset(offset));
+        }
+    }
+    Ok(plan)
+}
+
+impl ConsumerGroupService {
+    /// Checks that a group has no active members. A group that does not exist counts as empty.
+    ///
+    /// # Errors
+    /// Returns [`ResetError::HasMembers`], or the error of the request to the coordinator.
+    pub async fn check_empty(&self, group: &str) -> Result<(), ResetError> {
+        let mut described = self.admin.describe_groups(&BTreeSet::from([group.to_owned()])).await;
+        match described.remove(group) {
+            Some(Ok(described)) if !described.state.has_no_members() => {
+                Err(ResetError::HasMembers { group: group.to_owned(), state: described.state })
+            }
+            Some(Err(error)) if error.code() != Some(ErrorCode::GroupIdNotFound) => Err(error.into()),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Computes the new offset of each selected partition, in partition order. Commits nothing.
+    ///
+    /// # Errors
+    /// Returns a [`ResetError`] if a partition is unknown or has no leader, a required committed offset is missing, or
+    /// a request fails.
+    pub async fn plan(
+        &self,
+        group: &str,
+        scope: &ResetScope,
+        target: &ResetTarget,
+    ) -> Result<Vec<PartitionReset>, ResetError> {
+        let mut committed = self.admin.list_group_offsets(&BTreeSet::from([group.to_owned()])).await;
+        let committed = committed.remove(group).transpose()?.unwrap_or_default();
+        let partitions = self.selected_partitions(group, scope, target, &committed).await?;
+        let listed: Vec<PartitionName> = partitions.iter().cloned().collect();
+        let starts = self.consumer.beginning_offsets(&listed, self.timeout).await?;
+        let ends = self.consumer.end_offsets(&listed, self.timeout).await?;
+        let by_time = match target {
+            ResetTarget::Time(at) => {
+                let timestamps = listed.iter().map(|partition| (partition.clone(), *at)).collect();
+                self.consumer.offsets_for_times(timestamps, self.timeout).await?
+            }
+            _ => BTreeMap::new(),
+        };
+        let mut resets = Vec::new();
+        for partition in listed {
+            let (Some(start), Some(end)) = (starts.get(&partition), ends.get(&partition)) else {
+                return Err(ResetError::NoLeaders(vec![partition]));
+            };
+            let current = committed.get(&partition).map(|committed| committed.offset);
+            let (new_offset, adjustment) = match target {
+                ResetTarget::Earliest => (*start, None),
+                ResetTarget::Latest => (*end, None),
+                ResetTarget::Offset(requested) => clamp_to_log(*requested, *start, *end),
+                ResetTarget::Shift(by) => {
+                    let from = current.ok_or_else(|| ResetError::NoOffsetToShift(partition.clone()))?;
+                    clamp_to_log(Offset(from.0.saturating_add(*by)), *start, *end)
+                }
+                ResetTarget::Time(_) => match by_time.get(&partition).copied().flatten() {
+                    Some(found) => (found.offset, None),
+                    None => (*end, Some(OffsetAdjustment::NoRecordAfterTime)),
+                },
+                ResetTarget::Current => match current {
+                    Some(current) => (current, None),
+                    None => (*end, Some(OffsetAdjustment::NoCommittedOffset)),
+                },
+                ResetTarget::Plan(plan) => clamp_to_log(plan[&partition], *start, *end),
+            };
+            resets.push(PartitionReset { partition, current, new_offset, adjustment });
+        }
+        Ok(resets)
+    }
+
+    /// Returns the partitions that the scope selects, after checking that each exists and has a leader.
+    async fn selected_partitions(
+        &self,
+        group: &str,
+        scope: &ResetScope,
+        target: &ResetTarget,
+        committed: &OffsetMap,
+    ) -> Result<BTreeSet<PartitionName>, ResetError> {
+        let named: BTreeSet<PartitionName> = match (scope, target) {
+            (ResetScope::Committed, _) => committed.keys().cloned().collect(),
+            (_, ResetTarget::Plan(plan)) => plan.keys().cloned().collect(),
+            (ResetScope::Topics(_) | ResetScope::Plan, _) => BTreeSet::new(),
+        };
+        if matches!(scope, ResetScope::Committed) && named.is_empty() {
+            return Err(ResetError::NoCommittedOffsets(group.to_owned()));
+        }
+        let topics: &[TopicScope] = if let ResetScope::Topics(topics) = scope { topics } else { &[] };
+        let named_topics = named.iter().map(|partition| &*partition.topic);
+        let existing =
+            self.partitions_of(named_topics.chain(topics.iter().map(|topic| &*topic.topic)).collect()).await?;
+        let mut selected_partitions = named;
+        for topic in topics {
+            if !existing.keys().any(|partition| *partition.topic == *topic.topic) {
+                return Err(ResetError::UnknownTopic(topic.topic.clone()));
+            }
+            selected_partitions.extend(topic.select(existing.keys()));
+        }
+        let matching = |predicate: &dyn Fn(&PartitionName) -> bool| -> Vec<PartitionName> {
+            selected_partitions.iter().filter(|partition| predicate(partition)).cloned().collect()
+        };
+        let absent = matching(&|partition| !existing.contains_key(partition));
+        if !absent.is_empty() {
+            return Err(ResetError::UnknownPartitions(absent));
+        }
+        let leaderless = matching(&|partition| !existing[partition]);
+        if !leaderless.is_empty() {
+            return Err(ResetError::NoLeaders(leaderless));
+        }
+        Ok(selected_partitions)
+    }
+
+    /// Commits the offsets of a reset plan.
+    ///
+    /// # Errors
+    /// Returns [`ResetError::HasMembers`] if a member joined in the meantime. Otherwise returns the first partition
+    /// error, or the error of the request to the coordinator.
+    pub async fn commit_plan(&self, group: &str, plan: &[PartitionReset]) -> Result<(), ResetError> {
+        let committed =
+            |new_offset: Offset| OffsetAndMetadata { offset: new_offset, leader_epoch: None, metadata: String::new() };
+        let offsets: OffsetMap =
+            plan.iter().map(|reset| (reset.partition.clone(), committed(reset.new_offset))).collect();
+        for (partition, outcome) in self.admin.alter_group_offsets(group, &offsets).await? {
+            let Err(error) = outcome else { continue };
+            if error.code() == Some(ErrorCode::UnknownMemberId) {
+                self.check_empty(group).await?;
+            }
+            return Err(ResetError::CommitRejected { partition, error });
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reset_clamps_offset_when_outside_log_range() {
+        let (start, end) = (Offset(5), Offset(9));
+        assert_eq!(clamp_to_log(Offset(7), start, end), (Offset(7), None));
+        assert_eq!(clamp_to_log(end, start, end), (end, None));
+        assert_eq!(
+            clamp_to_log(Offset(10), start, end),
+            (end, Some(OffsetAdjustment::AboveEnd { requested: Offset(10) }))
+        );
+        assert_eq!(
+            clamp_to_log(Offset(-3), start, end),
+            (start, Some(OffsetAdjustment::BelowStart { requested: Offset(-3) }))
+        );
+    }
+
+    #[test]
+    fn plan_parses_with_and_without_group_column() {
+        let plan = |text: &str| {
+            parse_plan(text, "a,b")
+                .map(|plan| plan.iter().map(|(partition, offset)| format!("{partition}@{offset}")).collect::<Vec<_>>())
+        };
+        assert_eq!(plan("orders,0,7\n\"orders\",1,9\n\n"), Ok(vec!["orders-0@7".into(), "orders-1@9".into()]));
+        assert_eq!(plan("\"a,b\",orders,0,7\nother,orders,1,9"), Ok(vec!["orders-0@7".into()]));
+        for invalid in ["orders", "orders,0", "orders,x,1", "orders,0,many"] {
+            assert!(plan(invalid).is_err_and(|message| message.contains("line 1")), "{invalid}");
+        }
+    }
+}

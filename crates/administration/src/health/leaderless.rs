@@ -1,0 +1,86 @@
+//! Advice for offline partitions: why a partition has no leader, and what an operator can do about it.
+
+use crate::text::comma_list;
+use client::admin::PartitionDescription;
+
+/// Returns one line of advice, or `None` if the partition has a leader.
+pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
+    if partition.leader.is_some() {
+        return None;
+    }
+    let (index, offline) = (partition.partition, &partition.offline_replicas);
+    let prefix = format!("{topic}-{index} has no leader");
+    let eligible = partition.eligible_leader_replicas.as_deref().unwrap_or_default();
+    if !eligible.is_empty() {
+        return Some(format!(
+            "{prefix}: waiting for an eligible leader replica: start one of these brokers: {}",
+            comma_list(eligible)
+        ));
+    }
+    if offline.len() == partition.replicas.len() {
+        return Some(format!(
+            "{prefix} and no replica to elect: start brokers {} with all their log directories. If a broker is gone \
+             for good, accept the loss of its records with Apache Kafka's `kafka-cluster.sh unregister --id N`",
+            comma_list(offline)
+        ));
+    }
+    let elect = format!("run `gregor topic elect {topic} --partition {index} --unclean`");
+    Some(match offline.is_empty() {
+        true => format!(
+            "{prefix} and no eligible leader replica: unclean recovery elects the most complete replica within \
+             seconds. If unclean.recovery.strategy is None, or a broker cannot find or open its log and you accept \
+             possible data loss, {elect}"
+        ),
+        false => format!(
+            "{prefix} and no eligible leader replica: waiting for the offline replicas on brokers {}. Start \
+             them with all their log directories, or to accept possible data loss, {elect}",
+            comma_list(offline)
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex};
+
+    #[test]
+    fn advice_names_brokers_that_leaderless_partition_waits_for() {
+        let broker = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
+        let partition = |leader: Option<i32>, eligible: &[i32], offline: &[i32]| PartitionDescription {
+            partition: PartitionIndex(2),
+            leader: leader.map(BrokerId),
+            leader_epoch: LeaderEpoch(3),
+            replicas: broker(&[1, 2, 3]),
+            isr: Vec::new(),
+            eligible_leader_replicas: Some(broker(eligible)),
+            last_known_eligible_leader_replicas: None,
+            offline_replicas: broker(offline),
+        };
+        let advice =
+            |leader, eligible: &[i32], offline: &[i32]| advise("orders", &partition(leader, eligible, offline));
+        assert_eq!(advice(Some(1), &[], &[2]), None);
+        insta::assert_snapshot!(
+            advice(None, &[2], &[2]).unwrap(),
+            @"orders-2 has no leader: waiting for an eligible leader replica: start one of these brokers: 2"
+        );
+        insta::assert_snapshot!(
+            advice(None, &[], &[2, 3]).unwrap(),
+            @"orders-2 has no leader and no eligible leader replica: waiting for the offline replicas on brokers \
+                 2,3. Start them with all their log directories, or to accept possible data loss, run \
+                 `gregor topic elect orders --partition 2 --unclean`"
+        );
+        insta::assert_snapshot!(
+            advice(None, &[], &[1, 2, 3]).unwrap(),
+            @"orders-2 has no leader and no replica to elect: start brokers 1,2,3 with all their log directories. If \
+                 a broker is gone for good, accept the loss of its records with Apache Kafka's \
+                 `kafka-cluster.sh unregister --id N`"
+        );
+        insta::assert_snapshot!(
+            advice(None, &[], &[]).unwrap(),
+            @"orders-2 has no leader and no eligible leader replica: unclean recovery elects the most complete \
+                 replica within seconds. If unclean.recovery.strategy is None, or a broker cannot find or open its \
+                 log and you accept possible data loss, run `gregor topic elect orders --partition 2 --unclean`"
+        );
+    }
+}

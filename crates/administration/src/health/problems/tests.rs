@@ -1,0 +1,144 @@
+use super::*;
+use crate::health::NodeState::{self, CutFromClients, Down, Isolated, Paused, Running};
+use crate::health::probe::ProbeReply;
+use client::{ClientError, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, admin::TopicDescription};
+
+fn probe(address: &str, responds: bool) -> Probe {
+    let reply = ProbeReply { brokers: BTreeMap::new(), quorum: QuorumState::Unknown, voters: Vec::new() };
+    let result = responds.then_some(reply).ok_or(ProbeFailure::Definite("connection refused".into()));
+    Probe { address: address.to_owned(), result }
+}
+
+/// Returns a cluster that responds at `bootstrap`, with these unfenced brokers.
+fn cluster(bootstrap: &str, brokers: &[(i32, &str, bool)]) -> ClusterHealth {
+    ClusterHealth {
+        bootstrap: vec![probe(bootstrap, true)],
+        brokers: brokers.iter().map(|(id, address, responds)| (BrokerId(*id), probe(address, *responds))).collect(),
+        quorum: QuorumState::Active { id: 1, silent: Vec::new() },
+        ..ClusterHealth::without_replies(None)
+    }
+}
+
+fn local(states: [NodeState; 3]) -> LocalNodes {
+    let (ports, dir_option) = (BTreeMap::from([(1, 1), (2, 2), (3, 3)]), " --dir other".to_owned());
+    LocalNodes { states: (1..).zip(states).collect(), ports, voters: vec![1, 2, 3], dir_option, lacks_proxy: false }
+}
+
+/// Returns a topic with two partitions, each on `replicas` and led by the first of `isr`.
+fn topic(replicas: &[i32], isr: &[i32]) -> TopicDescription {
+    let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
+    let partition = |index| PartitionDescription {
+        partition: PartitionIndex(index),
+        leader: isr.first().copied().map(BrokerId),
+        leader_epoch: LeaderEpoch(1),
+        replicas: ids(replicas),
+        isr: ids(isr),
+        eligible_leader_replicas: None,
+        last_known_eligible_leader_replicas: None,
+        offline_replicas: Vec::new(),
+    };
+    TopicDescription { topic_id: TopicId::default(), is_internal: false, partitions: vec![partition(0), partition(1)] }
+}
+
+/// Returns one line for each problem. An exclamation mark starts a permanent one.
+fn lines(health: &ClusterHealth) -> String {
+    let line = |Problem { severity, message, is_permanent }| {
+        format!("{}{}: {message}\n", if is_permanent { "!" } else { "" }, severity.name())
+    };
+    health.problems().into_iter().map(line).collect()
+}
+
+#[test]
+fn advertised_address_is_blamed_only_when_controller_is_active() {
+    let remote = lines(&cluster("broker.example:9092", &[(1, "localhost:9092", false)]));
+    assert!(
+        remote.starts_with("!unavailable: broker 1 advertises localhost:9092, which is reachable only"),
+        "{remote}"
+    );
+    assert!(remote.contains("PLAINTEXT://broker.example:PORT"), "{remote}");
+    let mut health = cluster("localhost:1", &[(1, "localhost:1", true), (2, "broker-2:9092", false)]);
+    assert!(lines(&health).starts_with("unavailable: broker 2 advertises broker-2:9092, which is unreachable"));
+    health.quorum = QuorumState::NoLeader;
+    insta::assert_snapshot!(lines(&health), @r"
+    unavailable: no active controller responds: a majority of the controllers must be running and connected
+    unavailable: cannot connect to broker 2 at broker-2:9092: connection refused
+    ");
+}
+
+#[test]
+fn partition_problems_are_permanent_only_when_local_nodes_stay_down() {
+    let mut health = cluster("localhost:1", &[(1, "localhost:1", true), (2, "localhost:2", true)]);
+    health.topics = [("one".into(), topic(&[3], &[])), ("two".into(), topic(&[2, 3], &[2]))].into();
+    health.min_isr.insert("two".into(), 2);
+    assert!(!lines(&health).contains('!') && lines(&health).contains("degraded: broker 3 is down or fenced"));
+    health.local = Some(local([Running, Running, Down]));
+    insta::assert_snapshot!(lines(&health), @r"
+    !unavailable: one-0 has no leader, because node 3 is down: run `gregor cluster restart 3 --dir other` (1 more partition of this topic without a leader)
+    !unavailable: two-0 accepts no writes with acks=all: it has 1 of the 2 in-sync replicas that min.insync.replicas requires, because node 3 is down: run `gregor cluster restart 3 --dir other` (1 more partition of this topic below min.insync.replicas)
+    degraded: node 3 is down: run `gregor cluster restart 3 --dir other`
+    degraded: replicas out of sync in 2 partitions: two-0, two-1
+    ");
+}
+
+#[test]
+fn local_quorum_is_lost_only_when_no_connected_majority_remains() {
+    for states in [[Down, Running, CutFromClients], [Isolated, Isolated, Running]] {
+        assert_eq!(local(states).lost_quorum(), None, "{states:?}");
+    }
+    insta::assert_snapshot!(
+        local([Paused, Running, Isolated]).lost_quorum().unwrap(),
+        @"the controller quorum has no majority, because node 1 is paused and node 3 is isolated: run \
+          `gregor cluster heal --dir other`"
+    );
+}
+
+fn scope(keys: &[&str], needs_min_isr: bool) -> SurveyScope {
+    let keys = keys.iter().map(|key| (*key).to_owned()).collect();
+    SurveyScope::Topic { name: "one".to_owned(), partition: None, keys, needs_min_isr }
+}
+
+#[test]
+fn offline_partition_is_obstacle_only_for_its_own_groups() {
+    let obstacles = |group: &str| {
+        let (mut health, mut offsets) = (cluster("localhost:1", &[(1, "localhost:1", true)]), topic(&[1], &[1]));
+        offsets.partitions[0].leader = None;
+        health.add_topics(BTreeMap::from([("one".to_owned(), Ok(offsets))]), &scope(&[group], true));
+        health.obstacles(&scope(&[group], true)).len()
+    };
+    // The hashes are 97 and 98.
+    assert_eq!((obstacles("a"), obstacles("b")), (0, 1));
+}
+
+#[test]
+fn lost_quorum_is_obstacle_only_when_metadata_must_change() {
+    let mut health = cluster("localhost:1", &[(1, "localhost:1", true), (2, "localhost:2", false)]);
+    health.local = Some(local([Running, Down, Down]));
+    assert_eq!(health.obstacles(&scope(&[], true)).len(), 1, "the topic must be created");
+    health.topics.insert("one".to_owned(), topic(&[1], &[1]));
+    assert!(health.obstacles(&scope(&[], true)).is_empty());
+    assert_eq!(health.obstacles(&SurveyScope::Nodes).len(), 1);
+    health.topics.insert("one".to_owned(), topic(&[1, 2], &[1, 2]));
+    assert!(health.obstacles(&scope(&[], false)).is_empty());
+    assert_eq!(health.obstacles(&scope(&[], true)).len(), 1, "the ISR must shrink");
+}
+
+#[test]
+fn topic_that_cannot_be_described_is_problem_unless_it_is_gone() {
+    let problems = |code: ErrorCode| {
+        let mut health = cluster("localhost:1", &[(1, "localhost:1", true)]);
+        let error = ClientError::Broker { code, message: None };
+        health.add_topics(BTreeMap::from([("one".to_owned(), Err(error))]), &SurveyScope::Everything);
+        lines(&health)
+    };
+    assert_eq!(problems(ErrorCode::UnknownTopicOrPartition), "");
+    assert!(problems(ErrorCode::RequestTimedOut).starts_with("unavailable: cannot describe the topics"));
+}
+
+#[test]
+fn rejected_login_is_not_permanent_while_another_address_may_respond() {
+    let failed = |failure: ProbeFailure| Probe { address: "localhost:1".to_owned(), result: Err(failure) };
+    let probes = [ProbeFailure::Authentication("no".to_owned()), ProbeFailure::Indefinite("slow".to_owned())];
+    let probes = probes.map(failed);
+    assert!(connection_problem(&probes[..1], AddressOrigin::CommandLine, None).is_permanent);
+    assert!(!connection_problem(&probes, AddressOrigin::CommandLine, None).is_permanent);
+}

@@ -1,0 +1,125 @@
+//! The search in records, the time at which it starts, and the JSON form of what it finds.
+
+use crate::consumer_groups::iso8601;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use client::{Bytes, ConsumerRecord, RecordHeader, WallMillis};
+use memchr::memmem::Finder;
+use metadata::config::duration;
+use regex::bytes::{Regex, RegexBuilder};
+use runtime::time;
+use serde_json::{Map, Value, json};
+use std::{ops::Range, time::Duration};
+
+/// The most memory that a compiled regular expression may take.
+const REGEX_BYTES_MAX: usize = 1 << 20;
+
+/// Selects the records that have a text in their key, their value, or the key or the value of a header.
+#[derive(Clone, Debug)]
+pub struct RecordFilter(Pattern);
+
+#[derive(Clone, Debug)]
+enum Pattern {
+    Exact(Box<Finder<'static>>),
+    Regex(Regex),
+}
+
+impl RecordFilter {
+    /// Compiles a search for `text`.
+    ///
+    /// # Errors
+    /// One line that says why the regular expression is invalid.
+    pub fn new(text: &str, is_regex: bool, ignores_case: bool) -> Result<Self, String> {
+        if !is_regex && !ignores_case {
+            return Ok(Self(Pattern::Exact(Box::new(Finder::new(text).into_owned()))));
+        }
+        let pattern = if is_regex { text.to_owned() } else { regex::escape(text) };
+        let built = RegexBuilder::new(&pattern).case_insensitive(ignores_case).size_limit(REGEX_BYTES_MAX).build();
+        built.map(|regex| Self(Pattern::Regex(regex))).map_err(|error| {
+            let message = error.to_string();
+            let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
+            format!("invalid regular expression '{text}': {reason}")
+        })
+    }
+
+    /// Returns the position of the first match in `bytes`.
+    pub fn find(&self, bytes: &[u8]) -> Option<Range<usize>> {
+        match &self.0 {
+            Pattern::Exact(finder) => finder.find(bytes).map(|start| start..start + finder.needle().len()),
+            Pattern::Regex(regex) => regex.find(bytes).map(|found| found.range()),
+        }
+    }
+
+    /// Returns whether a record with these parts matches. A null part matches nothing.
+    pub fn matches(&self, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> bool {
+        let has = |part: Option<&[u8]>| part.is_some_and(|bytes| self.find(bytes).is_some());
+        has(value) || has(key) || headers.iter().any(|it| has(Some(it.key.as_bytes())) || has(it.value.as_deref()))
+    }
+
+    /// Returns false only if no record of this uncompressed batch matches, so that it need not be decoded.
+    pub fn may_match_in(&self, batch: &[u8]) -> bool {
+        // An anchor of a regular expression refers to one part of one record.
+        matches!(self.0, Pattern::Regex(_)) || self.find(batch).is_some()
+    }
+}
+
+/// Parses a timestamp, or an age such as `10m`.
+///
+/// # Errors
+/// A message that shows both formats.
+pub fn start_time(text: &str) -> Result<WallMillis, String> {
+    let ago = |age: Duration| WallMillis(time::wall_now() - i64::try_from(age.as_millis()).unwrap_or(i64::MAX));
+    let time = iso8601::time(text).or_else(|error| duration::parse(text).map(ago).map_err(|_| error));
+    // ListOffsets gives negative timestamps special meanings.
+    time.map(|time| time.max(WallMillis(0))).map_err(|error| error + ", or an age such as 10m")
+}
+
+/// Returns a record as a JSON object. A key or a value that is not UTF-8 is also in `key_base64` or `value_base64`.
+pub fn to_json(record: &ConsumerRecord) -> Value {
+    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+    let headers = record.headers.iter().map(|header| (header.key.clone(), header.value.as_ref().map(text).into()));
+    let mut object = json!({
+        "topic": &*record.topic,
+        "partition": record.partition.0,
+        "offset": record.offset.0,
+        "timestamp": record.timestamp.0,
+        "key": record.key.as_ref().map(text),
+        "value": record.value.as_ref().map(text),
+        "headers": headers.collect::<Map<_, _>>(),
+    });
+    for (name, part) in [("key_base64", &record.key), ("value_base64", &record.value)] {
+        if let Some(bytes) = part.as_ref().filter(|bytes| str::from_utf8(bytes).is_err()) {
+            object[name] = STANDARD.encode(bytes).into();
+        }
+    }
+    object
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filter_searches_each_part_of_record_separately() {
+        let headers = [RecordHeader { key: "trace".into(), value: Some("T.9".into()) }];
+        let matches = |text, is_regex, ignores_case| {
+            RecordFilter::new(text, is_regex, ignores_case).unwrap().matches(Some(b"key"), Some(b"\xffA-1"), &headers)
+        };
+        assert!(["ke", "A-1", "trace", "T.9"].into_iter().all(|text| matches(text, false, false)));
+        assert!(!matches("a-1", false, false) && matches("a-1", false, true) && !matches("k.y", false, true));
+        assert!(matches("^k.y$", true, false) && !matches("key.*A", true, false));
+    }
+
+    #[test]
+    fn batch_is_skipped_only_without_exact_text() {
+        let may_match = |text, is_regex| RecordFilter::new(text, is_regex, false).unwrap().may_match_in(b"..key..");
+        assert!(may_match("key", false) && !may_match("other", false) && may_match("^key$", true));
+    }
+
+    #[test]
+    fn invalid_regular_expression_is_reported_in_one_line() {
+        assert_eq!(
+            RecordFilter::new("(a", true, false).unwrap_err(),
+            "invalid regular expression '(a': unclosed group"
+        );
+    }
+}

@@ -1,0 +1,171 @@
+//! `gregor console`, and the consoles of the development server and of a local cluster.
+
+use super::BootstrapArgs;
+use crate::{
+    health,
+    output::CliError,
+    properties,
+    session::{AddressOrigin, ClusterTarget},
+};
+use console::{ConsoleOptions, LocalControl, LocalObservation};
+use runtime::{
+    net::Listener,
+    sync::{Shutdown, shutdown},
+    task::{TerminationSignals, block_on_real},
+};
+use scenario::ClusterSpec;
+use std::{
+    path::{Path, PathBuf},
+    pin::Pin,
+    process::ExitCode,
+};
+use supervisor::{ControlClient, LocalCluster, SupervisorError, detached};
+
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Serve a web console for a gregor or Apache Kafka cluster
+///
+/// The console is a client with your credentials, and listens only on this host. With TLS or SASL, its address has a
+/// random token. `gregor cluster start` and the development server already serve one.
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  gregor console\n  gregor console -b broker-1.example:9092 --read-only\n  gregor console \
+         --command-config client.properties --port 8080"
+)]
+pub struct ConsoleArgs {
+    #[command(flatten)]
+    bootstrap: BootstrapArgs,
+    /// Port to listen on; 0 for any (default: 9642, or any if that is in use)
+    #[arg(long)]
+    port: Option<u16>,
+    /// Refuse every change to the cluster
+    #[arg(long)]
+    read_only: bool,
+}
+
+impl ConsoleArgs {
+    /// Serves the console until Ctrl-C. It needs no broker to start, and shows why it cannot reach one.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let target = self.bootstrap.target()?;
+        let inherited = std::env::var_os(supervisor::FILE_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
+        let file = self.bootstrap.command_config.clone().or(inherited);
+        let file = file.or_else(|| target.local.as_ref()?.security().client_file());
+        let command_arguments = match (&self.bootstrap.bootstrap, &self.bootstrap.command_config) {
+            (None, None) => Vec::new(),
+            _ => arguments(&target.options.bootstrap, file.filter(|_| target.options.connection.security.is_some())),
+        };
+        block_on_real(async {
+            let listener = match self.port {
+                Some(port) => console::listen(port).await.map_err(|error| {
+                    CliError::new(format!("cannot listen on port {port}: {error}: write another --port"))
+                })?,
+                None => listen_near(console::DEFAULT_PORT).await?,
+            };
+            let (signals, (_trigger, stop)) = (TerminationSignals::install()?, shutdown());
+            let options = ConsoleOptions { is_read_only: self.read_only, ..options(target, command_arguments) };
+            println!("console  {}", console::serve(listener, options, stop));
+            eprintln!("press Ctrl-C to stop");
+            signals.received().await;
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+}
+
+async fn listen_near(preferred: u16) -> std::io::Result<Listener> {
+    match console::listen(preferred).await {
+        Ok(listener) => Ok(listener),
+        Err(_) => console::listen(0).await,
+    }
+}
+
+/// Returns the options with which another command reaches a cluster.
+fn arguments(servers: &[String], file: Option<PathBuf>) -> Vec<String> {
+    let file = file.into_iter().flat_map(|path| ["--command-config".to_owned(), path.display().to_string()]);
+    ["-b".to_owned(), servers.join(",")].into_iter().chain(file).collect()
+}
+
+fn options(target: ClusterTarget, command_arguments: Vec<String>) -> ConsoleOptions {
+    let local =
+        target.local.map(|cluster| Box::new(LocalDirectory(cluster.folder().to_owned())) as Box<dyn LocalControl>);
+    ConsoleOptions { client: target.options, origin: target.origin, command_arguments, local, is_read_only: false }
+}
+
+/// Serves the console of the local cluster in `dir`, as its super user. Returns its URL.
+///
+/// # Errors
+/// The cluster or its credentials cannot be read, or no port is free.
+pub(super) async fn serve_local(dir: &Path, stop: Shutdown) -> Result<String, CliError> {
+    let cluster = LocalCluster::open(dir)?;
+    let is_default = health::observe(&cluster).await.dir_option.is_empty();
+    let command_arguments =
+        if is_default { Vec::new() } else { arguments(&cluster.bootstrap(), cluster.security().client_file()) };
+    let options = options(ClusterTarget::local(&cluster)?, command_arguments);
+    Ok(console::serve(listen_near(cluster.console_port()).await?, options, stop))
+}
+
+/// Serves the console of the development server at `address`, with the client's properties in `file`. Returns its URL.
+///
+/// # Errors
+/// The file cannot be read, or no port is free.
+pub(super) async fn serve_development(
+    address: &str,
+    file: Option<PathBuf>,
+    stop: Shutdown,
+) -> Result<String, CliError> {
+    let servers = vec![address.to_owned()];
+    let command_arguments = if file.is_some() { arguments(&servers, file.clone()) } else { Vec::new() };
+    let given = file.as_deref().map(properties::read).transpose()?.unwrap_or_default();
+    let client = crate::client_config::cluster_options(servers, &given)?;
+    let options = ConsoleOptions {
+        client,
+        origin: AddressOrigin::CommandLine,
+        command_arguments,
+        local: None,
+        is_read_only: false,
+    };
+    Ok(console::serve(listen_near(console::DEFAULT_PORT).await?, options, stop))
+}
+
+/// The directory of a local cluster. It is opened for each call, because the cluster may get another broker.
+struct LocalDirectory(PathBuf);
+
+impl LocalDirectory {
+    async fn supervisor(&self) -> Result<ControlClient, SupervisorError> {
+        detached::ensure_running(&LocalCluster::open(&self.0)?).await
+    }
+}
+
+impl LocalControl for LocalDirectory {
+    fn observe(&self) -> BoxFuture<'_, Option<LocalObservation>> {
+        Box::pin(async {
+            let cluster = LocalCluster::open(&self.0).ok()?;
+            let nodes = health::observe(&cluster).await;
+            let quorum = nodes.quorum(cluster.active_controller()).await;
+            let racks = cluster.nodes.iter().filter_map(|node| Some((node.id, node.rack.clone()?))).collect();
+            Some(LocalObservation { nodes, quorum, racks, has_proxy: cluster.has_proxy() })
+        })
+    }
+
+    fn inject(&self, fault: &'static str, node: i32) -> BoxFuture<'_, Result<(), String>> {
+        let inject = async move { self.supervisor().await?.inject(fault, &[node]).await };
+        Box::pin(async { inject.await.map_err(|error| error.to_string()) })
+    }
+
+    fn heal(&self) -> BoxFuture<'_, Result<(), String>> {
+        let heal = async { self.supervisor().await?.heal().await };
+        Box::pin(async { heal.await.map_err(|error| error.to_string()) })
+    }
+
+    fn spec(&self) -> Result<ClusterSpec, String> {
+        let cluster = LocalCluster::open(&self.0).map_err(|error| error.to_string())?;
+        let mut properties =
+            properties::read(&cluster.node_folder(1).join("server.properties")).map_err(|it| it.message)?;
+        properties.retain(|(key, value)| supervisor::check_property(key, value).is_ok());
+        // A scenario assigns its racks in turn.
+        let mut racks: Vec<String> = cluster.brokers().filter_map(|node| node.rack.clone()).collect();
+        let period =
+            (1..racks.len()).find(|period| racks.iter().zip(&racks[*period..]).all(|(one, other)| one == other));
+        racks.truncate(period.unwrap_or(racks.len()));
+        Ok(ClusterSpec { racks, properties: properties.into_iter().collect(), ..cluster.shape() })
+    }
+}

@@ -1,0 +1,103 @@
+// The dialogs of actions, their previews, and the messages with their results.
+
+const dialog = document.getElementById("dialog");
+const TOAST_MS = 8000;
+const PREVIEW_DELAY_MS = 200;
+let previews = 0;
+
+// Returns whether a request succeeded, and the HTML of its result or its error.
+async function call(address, options) {
+  const failure = (text) => ({ ok: false, html: element("div", "notice bad", text).outerHTML });
+  try {
+    const response = await fetch(address, options);
+    const text = await response.text();
+    return response.headers.get("content-type")?.includes("html") ? { ok: response.ok, html: text } : failure(text);
+  } catch {
+    return failure("The console does not respond. Has gregor stopped?");
+  }
+}
+
+const post = (address, form) => call(address, { method: "POST", body: form && new URLSearchParams(new FormData(form)) });
+
+// Shows a message instead of the previous one. An error stays until it is closed.
+function toast(html, isLasting) {
+  const close = Object.assign(element("button", "close", "×"), { ariaLabel: "Close the message" });
+  const message = element("div", "toast", fragment(html), close);
+  const expire = () => (message.matches(":hover, :focus-within") ? setTimeout(expire, TOAST_MS) : message.remove());
+  close.onclick = () => message.remove();
+  if (!isLasting) setTimeout(expire, TOAST_MS);
+  document.getElementById("toasts").replaceChildren(message);
+}
+
+function showSavedToast() {
+  if (sessionStorage.toast) toast(sessionStorage.toast);
+  sessionStorage.removeItem("toast");
+}
+
+function showResult({ ok, html }) {
+  const next = fragment(html).firstElementChild.dataset.location;
+  if (!ok || !(next || document.querySelector("[data-reload]"))) {
+    toast(html, !ok);
+    return refresh();
+  }
+  sessionStorage.toast = html;
+  if (next) location.assign(next);
+  else location.reload();
+}
+
+async function runInBackground(address, form) {
+  toast('<p class="working">Working…</p>', true);
+  showResult(await post(address, form));
+}
+
+// While a required field is empty, there is nothing to object to yet.
+async function preview(form) {
+  const [number, address] = [++previews, form.getAttribute("action").replace("?", "/preview?")];
+  const { html } = form.querySelector(":required:invalid") ? { html: "" } : await post(address, form);
+  if (number === previews) form.querySelector(".preview").replaceChildren(fragment(html));
+}
+
+async function openDialog(address) {
+  const { ok, html } = await call(address);
+  if (!ok) return toast(html, true);
+  dialog.replaceChildren(fragment(html));
+  dialog.showModal();
+  const form = dialog.querySelector("form");
+  if (!form) return;
+  showFields(form);
+  preview(form);
+}
+
+dialog.addEventListener("input", ({ target: { form } }) => {
+  const number = ++previews;
+  setTimeout(() => number === previews && preview(form), PREVIEW_DELAY_MS);
+});
+
+dialog.addEventListener("submit", async (event) => {
+  event.preventDefault();
+  const [form, button] = [event.target, event.target.querySelector("[type=submit]")];
+  if (form.matches("[data-watched]")) {
+    dialog.close();
+    return runInBackground(form.getAttribute("action"), form);
+  }
+  previews++;
+  button.disabled = true;
+  const result = await post(form.getAttribute("action"), form);
+  button.disabled = false;
+  const isOpen = dialog.open && form.isConnected;
+  if (!result.ok && isOpen) return form.querySelector(".preview").replaceChildren(fragment(result.html));
+  if (isOpen) dialog.close();
+  showResult(result);
+});
+
+document.addEventListener("click", async ({ target }) => {
+  const button = target.closest("button");
+  const { dialog: address, run, copy, close } = button?.dataset ?? {};
+  if (address) openDialog(address);
+  if (run) runInBackground(run);
+  if (close !== undefined) dialog.close();
+  if (copy === undefined) return;
+  await navigator.clipboard.writeText(copy);
+  button.textContent = "Copied";
+  setTimeout(() => (button.textContent = "Copy"), 1500);
+});

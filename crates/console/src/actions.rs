@@ -1,0 +1,164 @@
+//! Everything that changes a cluster. Each action has a dialog, a preview with the command that does the same, and a
+//! result. The URL names the action and its subject, and the form has the rest.
+
+mod groups;
+mod nodes;
+mod topics;
+
+use crate::{
+    Console,
+    pages::widgets::{command, dialog_heading, error},
+    parameters::{Parameters, url},
+    snapshot::ClusterSnapshot,
+};
+use axum::{
+    extract::{Path, RawQuery, State},
+    http::StatusCode,
+    response::Html,
+};
+use client::{Admin, Cluster};
+use futures_util::future::BoxFuture;
+use maud::{Markup, html};
+use runtime::task;
+use std::{sync::Arc, time::Duration};
+
+/// The time that a request of an action may take, with its retries.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// One kind of action. An error is one line for the user.
+struct ActionKind {
+    /// The last part of the URL.
+    name: &'static str,
+    form: fn(&Console, &ClusterSnapshot, &Parameters) -> Result<ActionForm, String>,
+    parse: ParseAction,
+}
+
+type ParseAction = fn(&ClusterSnapshot, &Parameters) -> Result<Box<dyn Action>, String>;
+
+/// The contents of a dialog.
+struct ActionForm {
+    title: String,
+    /// The explanation and the fields.
+    body: Markup,
+    button: &'static str,
+    is_destructive: bool,
+    /// Whether the dialog closes at once, so that the user can watch the effect.
+    is_watched: bool,
+}
+
+impl ActionForm {
+    fn new(title: impl Into<String>, button: &'static str, body: Markup) -> Self {
+        Self { title: title.into(), body, button, is_destructive: false, is_watched: false }
+    }
+
+    fn destructive(self) -> Self {
+        Self { is_destructive: true, ..self }
+    }
+}
+
+/// An action with all its arguments.
+trait Action: Send + Sync {
+    /// Returns the command that does the same.
+    fn command(&self, console: &Console) -> String;
+
+    /// Shows what the action would change, if the dialog cannot know.
+    fn preview<'a>(&'a self, _console: &'a Console) -> BoxFuture<'a, Result<Markup, String>> {
+        Box::pin(async { Ok(html! {}) })
+    }
+
+    /// Carries the action out.
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>>;
+
+    /// Returns whether a snapshot has the result, which the user expects on the next page.
+    fn shows_in(&self, _cluster: &ClusterSnapshot) -> bool {
+        true
+    }
+}
+
+/// What an action has done, and the page to go to, unless it is the same.
+struct ActionOutcome {
+    message: String,
+    location: Option<String>,
+}
+
+impl From<String> for ActionOutcome {
+    fn from(message: String) -> Self {
+        Self { message, location: None }
+    }
+}
+
+fn find(name: &str) -> Result<&'static ActionKind, String> {
+    let mut all = topics::KINDS.iter().chain(&groups::KINDS).chain(&nodes::KINDS);
+    all.find(|kind| kind.name == name).ok_or_else(|| format!("there is no action '{name}'"))
+}
+
+/// Returns the URL of an action on a subject.
+pub(crate) fn address(name: &str, subject: &[(&str, &str)]) -> String {
+    url(&format!("/actions/{name}"), subject)
+}
+
+/// Returns an admin client with connections of its own, which have not been to a node that has failed since.
+fn admin(console: &Console) -> Admin {
+    Admin::new(Cluster::new(console.monitor.client_options()), TIMEOUT)
+}
+
+fn respond(result: Result<Markup, String>) -> (StatusCode, Html<String>) {
+    match result {
+        Ok(markup) => (StatusCode::OK, Html(markup.0)),
+        Err(reason) => (StatusCode::UNPROCESSABLE_ENTITY, Html(error(&reason).0)),
+    }
+}
+
+pub(crate) async fn dialog(
+    State(console): State<Arc<Console>>,
+    Path(name): Path<String>,
+    RawQuery(query): RawQuery,
+    given: Parameters,
+) -> (StatusCode, Html<String>) {
+    let cluster = console.monitor.visit().await;
+    respond(find(&name).and_then(|kind| (kind.form)(&console, &cluster, &given)).map(|form| {
+        html! {
+            form method="post" action={ "/actions/" (name) "?" (query.unwrap_or_default()) } data-watched[form.is_watched] {
+                (dialog_heading(&form.title))
+                div.fields { (form.body) }
+                div.preview aria-live="polite" {}
+                footer {
+                    button type="button" data-close autofocus[form.is_destructive] { "Cancel" }
+                    button.primary.danger[form.is_destructive] type="submit" { (form.button) }
+                }
+            }
+        }
+    }))
+}
+
+pub(crate) async fn preview(
+    State(console): State<Arc<Console>>,
+    Path(name): Path<String>,
+    given: Parameters,
+) -> (StatusCode, Html<String>) {
+    let cluster = console.monitor.visit().await;
+    let preview = async {
+        let action = (find(&name)?.parse)(&cluster, &given)?;
+        let changes = action.preview(&console).await?;
+        Ok(html! { (changes) (command(&action.command(&console))) })
+    };
+    respond(preview.await)
+}
+
+pub(crate) async fn run(
+    State(console): State<Arc<Console>>,
+    Path(name): Path<String>,
+    given: Parameters,
+) -> (StatusCode, Html<String>) {
+    let run = async move {
+        let cluster = console.monitor.visit().await;
+        let action = (find(&name)?.parse)(&cluster, &given)?;
+        let outcome = action.run(&console).await?;
+        console.monitor.refresh(|cluster| action.shows_in(cluster)).await;
+        Ok(
+            html! { div data-location=[outcome.location] { p { (outcome.message) } (command(&action.command(&console))) } },
+        )
+    };
+    // A change goes to its end even if the connection closes.
+    respond(task::spawn("console-action", run).await.unwrap_or_else(|error| Err(error.to_string())))
+}

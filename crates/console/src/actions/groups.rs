@@ -1,0 +1,150 @@
+//! The action on a group: a reset of its offsets, whose plan is its preview.
+
+use super::{Action, ActionForm, ActionKind, ActionOutcome, TIMEOUT};
+use crate::{
+    Console,
+    pages::{
+        format::{self, counted, number},
+        widgets::{self, field, table},
+    },
+    parameters::Parameters,
+    shell,
+    snapshot::ClusterSnapshot,
+};
+use administration::{
+    consumer_groups::{ConsumerGroupService, PartitionReset, ResetError, ResetScope, ResetTarget, TopicScope},
+    records,
+};
+use client::Offset;
+use futures_util::future::BoxFuture;
+use maud::{Markup, html};
+use runtime::time;
+use std::collections::BTreeSet;
+
+/// The most partitions that a preview lists.
+const ROWS_MAX: usize = 100;
+
+pub(super) static KINDS: [ActionKind; 1] = [ActionKind { name: "reset-offsets", form, parse }];
+
+struct Reset {
+    group: String,
+    /// `None` is every topic with a committed offset.
+    topic: Option<String>,
+    target: ResetTarget,
+    /// The target as an option of the command.
+    option: String,
+}
+
+fn form(console: &Console, _: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
+    let (groups, name) = (console.monitor.groups(), given.text("group"));
+    let group = groups.groups.get(name).ok_or_else(|| format!("the group '{name}' does not exist"))?;
+    let topics: BTreeSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
+    let body = html! {
+        p { "The members of " b { (name) } " will skip records, or process them again." }
+        div.pair {
+            (field("Topic", html! {
+                select name="topic" { option value="" { "All topics" } @for topic in topics { option { (topic) } } }
+            }))
+            (field("Move to", html! {
+                select name="to" {
+                    option value="earliest" { "The oldest record" }
+                    option value="latest" { "The end" }
+                    option value="offset" { "An offset" }
+                    option value="shift" { "Forward or back by" }
+                    option value="time" { "A time" }
+                }
+            }))
+        }
+        div data-when="to=offset" { (field("Offset", html! { input name="offset" type="number" value="0"; })) }
+        div data-when="to=shift" { (field("Records; negative to go back", html! { input name="shift" type="number" value="-10"; })) }
+        div data-when="to=time" { (field("Time in UTC, or an age", html! { input name="time" value="10m" spellcheck="false"; })) }
+    };
+    Ok(ActionForm::new("Reset offsets?", "Reset offsets", body).destructive())
+}
+
+fn parse(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
+    let number = |name: &str| given.number::<i64>(name)?.ok_or_else(|| format!("write the {name}"));
+    let (target, option) = match given.text("to") {
+        "earliest" => (ResetTarget::Earliest, "--to-earliest".to_owned()),
+        "latest" => (ResetTarget::Latest, "--to-latest".to_owned()),
+        "offset" => {
+            number("offset").map(|offset| (ResetTarget::Offset(Offset(offset)), format!("--to-offset={offset}")))?
+        }
+        "shift" => number("shift").map(|shift| (ResetTarget::Shift(shift), format!("--shift-by={shift}")))?,
+        "time" => {
+            let at = records::start_time(given.text("time").trim())?;
+            (ResetTarget::Time(at), format!("--to-datetime={}", time::format_wall(at.0)))
+        }
+        other => return Err(format!("invalid target '{other}': write earliest, latest, offset, shift or time")),
+    };
+    let topic = given.has("topic").then(|| given.text("topic").to_owned());
+    Ok(Box::new(Reset { group: given.text("group").to_owned(), topic, target, option }))
+}
+
+impl Reset {
+    async fn plan(&self, service: &ConsumerGroupService) -> Result<Vec<PartitionReset>, ResetError> {
+        let whole = |topic: String| ResetScope::Topics(vec![TopicScope { topic, partitions: BTreeSet::new() }]);
+        Box::pin(service.check_empty(&self.group)).await?;
+        Box::pin(service.plan(&self.group, &self.topic.clone().map_or(ResetScope::Committed, whole), &self.target))
+            .await
+    }
+}
+
+/// The message for a group with members names a command, into which a hostile name must not get.
+fn describe(error: ResetError) -> String {
+    match error {
+        ResetError::HasMembers { .. } => {
+            "the group has members, which would overwrite the new offsets: stop them first".into()
+        }
+        ResetError::NoCommittedOffsets(_) => "the group has no committed offsets".into(),
+        other => other.to_string(),
+    }
+}
+
+impl Action for Reset {
+    fn command(&self, console: &Console) -> String {
+        let scope = self.topic.as_ref().map_or("--all-topics".to_owned(), |topic| format!("--topic={topic}"));
+        let options = [&*scope, &*self.option, "--execute"];
+        shell::command("group reset-offsets", &self.group, &options, &console.options.command_arguments)
+    }
+
+    fn preview<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<Markup, String>> {
+        Box::pin(async {
+            let service = ConsumerGroupService::new(console.monitor.client_options(), TIMEOUT);
+            let plan = self.plan(&service).await.map_err(describe)?;
+            let headings = html! { th { "Partition" } th.number { "Now" } th.number { "After" } th { "Effect" } };
+            Ok(html! {
+                (table("Planned offsets", headings, html! { @for reset in plan.iter().take(ROWS_MAX) { (row(reset)) } }))
+                (widgets::omitted(plan.len(), ROWS_MAX, "partition"))
+            })
+        })
+    }
+
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+        Box::pin(async {
+            let service = ConsumerGroupService::new(console.monitor.client_options(), TIMEOUT);
+            let plan = self.plan(&service).await.map_err(describe)?;
+            Box::pin(service.commit_plan(&self.group, &plan)).await.map_err(describe)?;
+            Ok(format!("Reset the offsets in {}.", counted(plan.len(), "partition")).into())
+        })
+    }
+}
+
+fn row(reset: &PartitionReset) -> Markup {
+    html! {
+        tr {
+            td.name { (reset.partition) }
+            td.number { (format::known(reset.current.map(|offset| number(offset.0)))) }
+            td.number { (number(reset.new_offset.0)) }
+            td {
+                @match reset.current.map(|current| reset.new_offset.0.saturating_sub(current.0)) {
+                    None => "first offset",
+                    Some(0) => "no change",
+                    Some(skipped @ 1..) => { "skips " (number(skipped)) },
+                    Some(repeated) => { "repeats " (number(repeated.saturating_neg())) },
+                }
+                @if let Some(adjustment) = reset.adjustment { small { (adjustment) } }
+            }
+        }
+    }
+}

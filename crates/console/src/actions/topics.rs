@@ -1,0 +1,352 @@
+//! The actions on a topic: create, configure, grow, empty, delete and produce.
+
+use super::{Action, ActionForm, ActionKind, ActionOutcome, TIMEOUT, admin};
+use crate::{
+    Console,
+    pages::{
+        format::{counted, number},
+        topics::topic_url,
+        widgets::field,
+    },
+    parameters::Parameters,
+    shell,
+    snapshot::ClusterSnapshot,
+    traffic,
+};
+use client::{
+    ClientError, Cluster, NewTopic, PartitionIndex, PartitionName, Producer, ProducerOptions, ProducerRecord,
+    RecordHeader,
+    admin::{AlterConfigOp, ConfigResource},
+};
+use futures_util::future::BoxFuture;
+use maud::html;
+use std::collections::BTreeMap;
+
+/// Room for the largest record that fits into a form. The topic's `max.message.bytes` decides.
+const RECORD_BYTES_MAX: usize = 8 << 20;
+
+pub(super) static KINDS: [ActionKind; 6] = [
+    ActionKind { name: "create-topic", form: create_form, parse: parse_create },
+    ActionKind { name: "configure-topic", form: configure_form, parse: parse_configure },
+    ActionKind { name: "grow-topic", form: grow_form, parse: parse_grow },
+    ActionKind { name: "empty-topic", form: empty_form, parse: parse_empty },
+    ActionKind {
+        name: "delete-topic",
+        form: delete_form,
+        parse: |_, given| Ok(Box::new(Delete(given.text("topic").into()))),
+    },
+    ActionKind { name: "produce", form: produce_form, parse: parse_produce },
+];
+
+/// Fails with the error of a call, or else with that of its first item.
+fn check<K, T>(results: Result<BTreeMap<K, Result<T, ClientError>>, ClientError>) -> Result<(), String> {
+    results
+        .and_then(|results| results.into_values().try_for_each(|result| result.map(drop)))
+        .map_err(|it| it.to_string())
+}
+
+/// Parses lines of the form `KEY=VALUE`.
+fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
+    let pair = |line: &str| {
+        let split = line.split_once('=').filter(|(key, _)| !key.trim().is_empty());
+        let (key, value) = split.ok_or_else(|| format!("invalid line '{line}': write KEY=VALUE"))?;
+        Ok((key.trim().to_owned(), value.trim().to_owned()))
+    };
+    text.lines().filter(|line| !line.trim().is_empty()).map(pair).collect()
+}
+
+fn command(console: &Console, subcommand: &str, name: &str, options: &[String]) -> String {
+    let options: Vec<&str> = options.iter().map(String::as_str).collect();
+    shell::command(subcommand, name, &options, &console.options.command_arguments)
+}
+
+/// The verifier would count the deleted records as lost.
+async fn stop_traffic_to(console: &Console, topic: &str) {
+    if topic == traffic::TOPIC {
+        console.traffic.stop().await;
+    }
+}
+
+struct Create(NewTopic);
+
+fn create_form(_: &Console, cluster: &ClusterSnapshot, _: &Parameters) -> Result<ActionForm, String> {
+    let brokers = cluster.nodes.values().filter(|node| node.is_broker).count();
+    let body = html! {
+        (field("Name", html! { input name="name" required autofocus autocomplete="off" spellcheck="false"; }))
+        div.pair {
+            (field("Partitions", html! { input name="partitions" type="number" min="1" value="3"; }))
+            (field("Replicas", html! { input name="replicas" type="number" min="1" value=(brokers.clamp(1, 3)); }))
+        }
+        (field("Configuration, one KEY=VALUE in each line", html! {
+            textarea name="configs" rows="3" spellcheck="false" placeholder="retention.ms=86400000" {}
+        }))
+    };
+    Ok(ActionForm::new("Create a topic", "Create", body))
+}
+
+fn parse_create(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
+    let name = given.text("name").trim();
+    protocol::topic_name::validate(name).map_err(|error| format!("invalid topic name: {error}"))?;
+    let (partitions, replication_factor) = (given.number("partitions")?, given.number("replicas")?);
+    let configs = pairs(given.text("configs"))?.into_iter().collect();
+    Ok(Box::new(Create(NewTopic { partitions, replication_factor, configs, ..NewTopic::new(name, 1, 1) })))
+}
+
+impl Action for Create {
+    fn command(&self, console: &Console) -> String {
+        let mut options = Vec::new();
+        options.extend(self.0.partitions.into_iter().flat_map(|count| ["-p".to_owned(), count.to_string()]));
+        options.extend(self.0.replication_factor.into_iter().flat_map(|count| ["-r".to_owned(), count.to_string()]));
+        options
+            .extend(self.0.configs.iter().flat_map(|(key, value)| ["--config".to_owned(), format!("{key}={value}")]));
+        command(console, "topic create", &self.0.name, &options)
+    }
+
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+        Box::pin(async {
+            check(admin(console).create_topics(std::slice::from_ref(&self.0), false).await)?;
+            Ok(ActionOutcome {
+                message: format!("Created the topic {}.", self.0.name),
+                location: Some(topic_url(&self.0.name)),
+            })
+        })
+    }
+
+    fn shows_in(&self, cluster: &ClusterSnapshot) -> bool {
+        cluster.topic(&self.0.name).is_ok()
+    }
+}
+
+struct Configure {
+    topic: String,
+    key: String,
+    /// `None` restores the default.
+    value: Option<String>,
+}
+
+fn configure_form(_: &Console, _: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
+    let body = html! {
+        p { "The change applies to " b { (given.text("topic")) } " at once. A shorter retention deletes records." }
+        (field(given.text("key"), html! { input name="value" value=(given.text("current")) autofocus spellcheck="false"; }))
+        label.check { input type="checkbox" name="default"; "Use the cluster's default instead" }
+    };
+    Ok(ActionForm::new("Change a setting", "Save", body))
+}
+
+fn parse_configure(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
+    let value = (!given.has("default")).then(|| given.text("value").trim().to_owned());
+    Ok(Box::new(Configure { topic: given.text("topic").into(), key: given.text("key").into(), value }))
+}
+
+impl Action for Configure {
+    fn command(&self, console: &Console) -> String {
+        let topic = [format!("--topic={}", self.topic)];
+        match &self.value {
+            Some(value) => command(console, "config set", &format!("{}={value}", self.key), &topic),
+            None => command(console, "config delete", &self.key, &topic),
+        }
+    }
+
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+        Box::pin(async {
+            let change = self.value.clone().map_or(AlterConfigOp::Delete, AlterConfigOp::Set);
+            let changes = [(ConfigResource::Topic(self.topic.clone()), [(self.key.clone(), change)].into())].into();
+            check(admin(console).incremental_alter_configs(&changes, false).await)?;
+            Ok(format!("Changed {} of {}.", self.key, self.topic).into())
+        })
+    }
+}
+
+struct Grow {
+    topic: String,
+    partitions: i32,
+}
+
+fn grow_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
+    let count = cluster.topic(given.text("topic"))?.partitions.len();
+    let body = html! {
+        p {
+            b { (given.text("topic")) } " has " (counted(count, "partition")) ". Partitions cannot be removed again. "
+            "Existing records stay where they are, but a key may go to another partition from now on."
+        }
+        (field("New number of partitions", html! {
+            input name="partitions" type="number" min=(count + 1) value=(count + 1) required autofocus;
+        }))
+    };
+    Ok(ActionForm::new("Add partitions", "Add", body))
+}
+
+fn parse_grow(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
+    let partitions = given.number("partitions")?.ok_or("write the new number of partitions")?;
+    Ok(Box::new(Grow { topic: given.text("topic").into(), partitions }))
+}
+
+impl Action for Grow {
+    fn command(&self, console: &Console) -> String {
+        command(console, "topic alter", &self.topic, &["--partitions".into(), self.partitions.to_string()])
+    }
+
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+        Box::pin(async {
+            check(admin(console).create_partitions(&[(self.topic.clone(), self.partitions)].into(), false).await)?;
+            Ok(format!("{} now has {} partitions.", self.topic, self.partitions).into())
+        })
+    }
+
+    fn shows_in(&self, cluster: &ClusterSnapshot) -> bool {
+        cluster.topic(&self.topic).is_ok_and(|topic| topic.partitions.len() >= self.partitions as usize)
+    }
+}
+
+struct Empty {
+    topic: String,
+    partitions: i32,
+}
+
+fn empty_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
+    let records = cluster.topic(given.text("topic"))?.records;
+    let body = html! {
+        p {
+            "This deletes all records of " b { (given.text("topic")) }
+            @if let Some(records) = records { ", now " (number(records)) }
+            ", and cannot be undone. The topic, its configuration and the offsets of its groups stay."
+        }
+    };
+    Ok(ActionForm::new("Empty this topic?", "Delete all records", body).destructive())
+}
+
+fn parse_empty(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
+    let partitions = cluster.topic(given.text("topic"))?.partitions.len() as i32;
+    Ok(Box::new(Empty { topic: given.text("topic").into(), partitions }))
+}
+
+impl Action for Empty {
+    fn command(&self, console: &Console) -> String {
+        let one = command(console, "topic delete-records --partition $p", &self.topic, &["--before-offset=-1".into()]);
+        format!("for p in $(seq 0 {}); do {one}; done", self.partitions - 1)
+    }
+
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+        Box::pin(async {
+            stop_traffic_to(console, &self.topic).await;
+            let all = (0..self.partitions)
+                .map(|index| (PartitionName::new(&self.topic, PartitionIndex(index)), None))
+                .collect();
+            check(admin(console).delete_records(&all).await)?;
+            Ok(format!("Deleted all records of {}.", self.topic).into())
+        })
+    }
+}
+
+struct Delete(String);
+
+fn delete_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
+    let count = cluster.topic(given.text("topic"))?.partitions.len();
+    let body = html! {
+        p {
+            "This deletes " b { (given.text("topic")) } " with its " (counted(count, "partition"))
+            " and all records, and cannot be undone."
+        }
+    };
+    Ok(ActionForm::new("Delete this topic?", "Delete topic", body).destructive())
+}
+
+impl Action for Delete {
+    fn command(&self, console: &Console) -> String {
+        command(console, "topic delete", &self.0, &[])
+    }
+
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+        Box::pin(async {
+            stop_traffic_to(console, &self.0).await;
+            check(admin(console).delete_topics(std::slice::from_ref(&self.0)).await)?;
+            Ok(ActionOutcome { message: format!("Deleted the topic {}.", self.0), location: Some("/topics".into()) })
+        })
+    }
+
+    fn shows_in(&self, cluster: &ClusterSnapshot) -> bool {
+        cluster.topic(&self.0).is_err()
+    }
+}
+
+struct Produce {
+    topic: String,
+    partition: Option<PartitionIndex>,
+    key: Option<String>,
+    value: String,
+    headers: Vec<(String, String)>,
+}
+
+fn produce_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
+    let last = cluster.topic(given.text("topic"))?.partitions.len().saturating_sub(1);
+    let body = html! {
+        div.pair {
+            (field("Key", html! { input name="key" autocomplete="off" spellcheck="false" placeholder="None"; }))
+            (field("Partition", html! { input name="partition" type="number" min="0" max=(last) placeholder="By key"; }))
+        }
+        (field("Value", html! { textarea name="value" rows="5" spellcheck="false" autofocus {} }))
+        (field("Headers, one KEY=VALUE in each line", html! { textarea name="headers" rows="2" spellcheck="false" {} }))
+    };
+    Ok(ActionForm::new(format!("Produce a record to {}", given.text("topic")), "Produce", body))
+}
+
+fn parse_produce(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
+    let (topic, partition) = (given.text("topic"), given.number::<u16>("partition")?);
+    let count = cluster.topic(topic)?.partitions.len();
+    if let Some(index) = partition.filter(|index| usize::from(*index) >= count) {
+        return Err(format!("{topic} has no partition {index}: write a number below {count}"));
+    }
+    Ok(Box::new(Produce {
+        topic: topic.into(),
+        partition: partition.map(|index| PartitionIndex(index.into())),
+        key: given.has("key").then(|| given.text("key").into()),
+        value: given.text("value").into(),
+        headers: pairs(given.text("headers"))?,
+    }))
+}
+
+impl Action for Produce {
+    fn command(&self, console: &Console) -> String {
+        /// A longer value is left to a file.
+        const SHOWN_BYTES_MAX: usize = 1_000;
+        let mut options = Vec::from_iter(self.partition.map(|index| format!("--partition={index}")));
+        options.extend(self.headers.iter().map(|(key, value)| format!("--header={key}={value}")));
+        let mut line = self.value.clone();
+        if let Some(key) = &self.key {
+            let separator = [":", "|", "\t"].into_iter().find(|it| !key.contains(it)).unwrap_or("\u{1f}");
+            options.push(format!("--key-separator={separator}"));
+            line = format!("{key}{separator}{line}");
+        }
+        let produce = command(console, "produce", &self.topic, &options);
+        match (line.len() > SHOWN_BYTES_MAX, line.contains('\n')) {
+            (true, _) => format!("{produce} < FILE"),
+            (false, true) => format!(
+                "printf '%s\\n' {} | {produce} # without the line breaks",
+                shell::quote(&line.replace('\n', " "))
+            ),
+            (false, false) => format!("printf '%s\\n' {} | {produce}", shell::quote(&line)),
+        }
+    }
+
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+        let header =
+            |(key, value): &(String, String)| RecordHeader { key: key.clone(), value: Some(value.clone().into()) };
+        let (key, headers) = (self.key.clone().map(Into::into), self.headers.iter().map(header).collect());
+        let record = ProducerRecord { key, headers, ..ProducerRecord::value(self.value.clone()) };
+        Box::pin(async {
+            let (request_bytes, delivery_timeout, block_max) = (RECORD_BYTES_MAX, TIMEOUT, TIMEOUT);
+            let options = ProducerOptions {
+                request_bytes,
+                delivery_timeout,
+                block_max,
+                request_timeout: TIMEOUT / 2,
+                ..Default::default()
+            };
+            let producer = Producer::new(Cluster::new(console.monitor.client_options()), options);
+            let written =
+                producer.send(&self.topic, self.partition, record).await.map_err(|error| error.to_string())?;
+            let offset = written.offset.map(|offset| format!(" at offset {offset}")).unwrap_or_default();
+            Ok(format!("Produced a record to {}-{}{offset}.", self.topic, written.partition).into())
+        })
+    }
+}

@@ -1,0 +1,226 @@
+//! The list of consumer groups, and the lag and the members of one.
+
+use super::{
+    Visit,
+    format::{self, counted, known, number},
+    listing::Listing,
+    topics::topic_url,
+    widgets::{self, Tone, badge, card, table, tile},
+};
+use crate::{history::LagTrend, parameters::url, snapshot::GroupStatus};
+use administration::{
+    consumer_groups::{PartitionLag, by_topic},
+    text::comma_list,
+};
+use axum::response::Html;
+use client::{
+    PartitionName,
+    admin::{GroupDescription, GroupState},
+};
+use maud::{Markup, html};
+use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
+
+/// The most members and transactions that a page lists.
+const ROWS_MAX: usize = 100;
+
+pub(crate) fn group_url(name: &str) -> String {
+    url("/group", &[("name", name)])
+}
+
+pub(crate) async fn list(visit: Visit) -> Html<String> {
+    let (listing, snapshot) = (Listing::new("/groups", &visit.given, "lag"), visit.console.monitor.groups());
+    let mut groups: Vec<_> = snapshot.groups.iter().filter(|(name, _)| listing.matches(name)).collect();
+    match listing.sort {
+        "name" => {}
+        "members" => groups.sort_by_cached_key(|(_, group)| Reverse(members(group))),
+        _ => groups.sort_by_cached_key(|(_, group)| Reverse(group.lag)),
+    }
+    let (rows, pager) = listing.page(&groups);
+    let headings = html! {
+        (listing.heading("", "name", "Group"))
+        th { "State" }
+        (listing.heading("number optional", "members", "Members"))
+        th.optional { "Topics" }
+        (listing.heading("number", "lag", "Lag"))
+        th.number.optional { "Behind by" }
+        th.optional { "Trend" }
+    };
+    let subtitle = html! { @if listing.is_filtered() { (number(groups.len())) " of " } (counted(snapshot.groups.len(), "consumer group")) };
+    let content = html! {
+        (widgets::heading("Groups", subtitle, html! {}))
+        div.banner {
+            @if let Some(error) = &snapshot.error { (widgets::error(&format!("cannot list the groups: {error}"))) }
+            (open_transactions(&visit, |_| true))
+        }
+        section.card {
+            (listing.filter_form("Filter groups", html! {}))
+            @if rows.is_empty() {
+                (widgets::empty(if listing.is_filtered() { "No group matches the filter." } else { "There are no groups that this user may see." }))
+            } @else {
+                (table("Groups", headings, html! { @for (name, group) in rows { (group_row(&visit, name, group)) } }))
+            }
+            (pager)
+        }
+    };
+    visit.page("Groups", "Groups", content)
+}
+
+fn members(group: &GroupStatus) -> Option<usize> {
+    group.description.as_ref().map(|described| described.members.len())
+}
+
+fn state_badge(group: &GroupStatus) -> Markup {
+    match group.description.as_ref().filter(|_| group.error.is_none()).map(|described| &described.state) {
+        None => badge(Tone::Bad, "Unknown"),
+        Some(GroupState::Stable) => badge(Tone::Good, "Stable"),
+        Some(state) => badge(if state.has_no_members() { Tone::Neutral } else { Tone::Warning }, &state.to_string()),
+    }
+}
+
+/// Returns the age of the oldest unread record, if it has been looked up.
+fn behind_by(visit: &Visit, name: &str, group: &GroupStatus) -> String {
+    let oldest = || visit.console.monitor.backlog().ages.get(name)?.values().copied().max();
+    known(if group.lag == Some(0) { Some(Duration::ZERO) } else { oldest() }.map(format::duration))
+}
+
+pub(super) fn trend(visit: &Visit, group: &str) -> Markup {
+    let history = visit.console.monitor.history.lock();
+    html! {
+        span.trend {
+            @if let Some(series) = history.lags.get(group) { (widgets::sparkline(series)) }
+            @match history.trend(group) {
+                Some(LagTrend::Growing) => span.growing { "growing" },
+                Some(LagTrend::Steady) => span.muted { "steady" },
+                Some(LagTrend::Falling) => span.falling { "falling" },
+                None => {},
+            }
+        }
+    }
+}
+
+fn group_row(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
+    let topics: BTreeSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
+    html! {
+        tr {
+            td.name { a href=(group_url(name)) { @if name.trim().is_empty() { "(blank)" } @else { (name) } } }
+            td { (state_badge(group)) }
+            td.number.optional { (known(members(group).map(number))) }
+            td.name.optional {
+                @if let Some(first) = topics.first() { (first) }
+                @if topics.len() > 1 { span.muted { " and " (topics.len() - 1) " more" } }
+            }
+            td.number { (known(group.lag.map(number))) }
+            td.number.optional { (behind_by(visit, name, group)) }
+            td.optional { (trend(visit, name)) }
+        }
+    }
+}
+
+fn open_transactions(visit: &Visit, is_relevant: impl Fn(&PartitionName) -> bool) -> Markup {
+    let backlog = visit.console.monitor.backlog();
+    let lines: Vec<&String> =
+        backlog.transactions.iter().filter(|(tp, _)| is_relevant(tp)).map(|(_, line)| line).collect();
+    html! {
+        @if !lines.is_empty() {
+            (card("Open transactions", html! {}, html! { ul.findings { @for line in lines.iter().take(ROWS_MAX) { li.warning { (line) } } } }))
+        }
+    }
+}
+
+pub(crate) async fn details(visit: Visit) -> Html<String> {
+    let (name, snapshot) = (visit.given.text("name"), visit.console.monitor.groups());
+    let back = html! { a href="/groups" { "All groups" } };
+    let Some(group) = snapshot.groups.get(name) else {
+        let reason = snapshot.error.as_deref().unwrap_or("the group does not exist, or this user may not describe it");
+        return visit.page("Groups", name, html! { (widgets::heading(name, back, html! {})) (widgets::error(reason)) });
+    };
+    visit.console.monitor.view_group(name);
+    let series = visit.console.monitor.history.lock().lags.get(name).cloned().unwrap_or_default();
+    let (rows, pager) = Listing::new("/group", &visit.given, "").page(&group.partitions);
+    let headings = html! {
+        th { "Partition" } th.optional { "Member" } th.number.optional { "Committed" } th.number.optional { "High watermark" }
+        th.number { "Lag" } th.number { "Behind by" }
+    };
+    let content = html! {
+        (widgets::heading(name, back, visit.button("", "Reset offsets", "reset-offsets", &[("group", name)])))
+        div.banner {
+            @if let Some(error) = group.error.as_ref().or(snapshot.error.as_ref()) {
+                (widgets::error(&format!("this is the last known state of the group: {error}")))
+            }
+            (open_transactions(&visit, |tp| group.partitions.iter().any(|row| row.partition == *tp)))
+        }
+        (tiles(&visit, name, group))
+        (card("Lag", html! { "Records" }, widgets::chart("Lag", series.into_iter().map(|(at, lag)| (at, lag as f64)), &[])))
+        (card("Partitions", html! {}, html! {
+            @if rows.is_empty() {
+                (widgets::empty("The group has no assignment and no committed offsets."))
+            } @else {
+                (table("Partitions", headings, html! { @for row in rows { (partition_row(&visit, name, row)) } }))
+            }
+            (pager)
+        }))
+        @if let Some(described) = &group.description { (card("Members", html! {}, member_table(described))) }
+    };
+    visit.page("Groups", name, content)
+}
+
+fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
+    let described = |text: fn(&GroupDescription) -> String| known(group.description.as_ref().map(text));
+    let assignor =
+        described(|it| if it.assignor.is_empty() { "no assignor".into() } else { format!("{} assignor", it.assignor) });
+    html! {
+        div.tiles {
+            (tile("Members", &known(members(group).map(number)), Tone::Neutral, state_badge(group)))
+            (tile("Lag", &known(group.lag.map(number)), Tone::Neutral, trend(visit, name)))
+            (tile("Behind by", &behind_by(visit, name, group), Tone::Neutral, html! { "oldest unread record" }))
+            (tile("Protocol", &described(|it| it.group_type.to_string()), Tone::Neutral, html! { (assignor) }))
+            (tile("Coordinator", &described(|it| format!("Broker {}", it.coordinator)), Tone::Neutral, html! { "stores the offsets" }))
+        }
+    }
+}
+
+fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
+    let (tp, committed) = (&row.partition, row.committed.as_ref().map(|committed| committed.offset));
+    let age = || visit.console.monitor.backlog().ages.get(group)?.get(tp).copied();
+    let (index, offset) = (tp.partition.to_string(), known(committed.map(|offset| offset.to_string())));
+    let unread =
+        url("/messages", &[("topic", &tp.topic), ("partition", &index), ("from", "offset"), ("offset", &offset)]);
+    html! {
+        tr {
+            td.name { a href=(topic_url(&tp.topic)) { (tp) } }
+            td.name.optional { @match &row.member { Some(member) => (member.client_id), None => span.muted { "none" } } }
+            td.number.optional { (known(committed.map(number))) }
+            td.number.optional { (known(row.log_end.map(number))) }
+            td.number {
+                @match row.lag() {
+                    Some(lag @ 1..) => a href=(unread) title="Show the unread records" { (number(lag)) },
+                    lag => (known(lag.map(number))),
+                }
+            }
+            td.number { (known(if row.lag() == Some(0) { Some(Duration::ZERO) } else { age() }.map(format::duration))) }
+        }
+    }
+}
+
+fn member_table(group: &GroupDescription) -> Markup {
+    let rows = html! {
+        @for member in group.members.iter().take(ROWS_MAX) {
+            tr {
+                td.name { (member.client_id) small { (member.instance_id.as_deref().unwrap_or(&member.member_id.0)) } }
+                td.optional { (member.client_host.trim_start_matches('/')) }
+                td.name {
+                    @for (topic, indexes) in by_topic(&member.assignment) { div { (topic) ": " (comma_list(&indexes).replace(',', ", ")) } }
+                    @if member.assignment.is_empty() { span.muted { "none" } }
+                }
+            }
+        }
+    };
+    html! {
+        @if group.members.is_empty() {
+            (widgets::empty("The group has no members."))
+        } @else {
+            (table("Members", html! { th { "Client" } th.optional { "Host" } th { "Assignment" } }, rows))
+            (widgets::omitted(group.members.len(), ROWS_MAX, "member"))
+        }
+    }
+}

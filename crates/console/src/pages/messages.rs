@@ -1,0 +1,248 @@
+//! The Messages page: its form, the server-sent events with its results, and their export as JSON lines.
+
+use super::{
+    Visit,
+    format::{self, counted, number},
+    record,
+    widgets::{self, field, table},
+};
+use crate::{
+    parameters::url,
+    search::{LIMITS, Rank, Ranking, Scan, ScanStart, SearchQuery},
+};
+use administration::records;
+use axum::{
+    body::Body,
+    http::{StatusCode, header},
+    response::{Html, IntoResponse, Response},
+};
+use futures_util::stream;
+use maud::{Markup, html};
+use runtime::{
+    sync::{OwnedSemaphorePermit, mpsc},
+    task, time,
+};
+use serde_json::{Value, json};
+use std::{cmp::Reverse, io, time::Duration};
+
+/// The time between two events. The failure to send one shows that the browser has gone.
+const EVENT_INTERVAL: Duration = Duration::from_millis(150);
+/// The size from which a part of an export is sent.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The most topics that the page suggests: in its field, and while it has no topic.
+const SUGGESTIONS_MAX: usize = 2_000;
+const LARGEST_MAX: usize = 15;
+
+type Chunks = mpsc::Sender<io::Result<String>>;
+
+pub(crate) async fn page(visit: Visit) -> Html<String> {
+    let (given, topic) = (&visit.given, visit.given.text("topic").trim());
+    let may_produce = visit.cluster.topic(topic).is_ok_and(|topic| !topic.is_internal);
+    let subtitle = html! {
+        @if topic.is_empty() { "Browse a topic, or search all of them." } @else { "In " a href=(super::topics::topic_url(topic)) { (topic) } }
+    };
+    let buttons = html! { @if may_produce { (visit.button("", "Produce", "produce", &[("topic", topic)])) } };
+    let content = html! {
+        (widgets::heading("Messages", subtitle, buttons))
+        div.stack data-keep {
+            @if !given.has("refresh") {
+                section.card { (form(&visit)) }
+                @if topic.is_empty() && !given.has("text") && !given.has("from") {
+                    (largest_topics(&visit))
+                } @else {
+                    @match SearchQuery::parse(given, &visit.cluster) {
+                        Ok(query) => (results(&visit, &query)),
+                        Err(reason) => (widgets::error(&reason)),
+                    }
+                }
+            }
+        }
+    };
+    visit.page("Messages", "Messages", content)
+}
+
+fn form(visit: &Visit) -> Markup {
+    let given = &visit.given;
+    let starts = [
+        ("newest", "Newest"),
+        ("oldest", "Oldest"),
+        ("offset", "An offset"),
+        ("time", "A time"),
+        ("live", "Live tail"),
+    ];
+    html! {
+        form.query action="/messages" {
+            div.topic { (field("Topic", html! {
+                input name="topic" list="topics" value=(given.text("topic")) placeholder="All topics" autocomplete="off" spellcheck="false";
+            })) }
+            datalist #topics { @for name in visit.cluster.topics.keys().take(SUGGESTIONS_MAX) { option value=(name) {} } }
+            div.short { (field("Partition", html! { input name="partition" type="number" min="0" value=(given.text("partition")) placeholder="All"; })) }
+            div.short { (field("From", html! {
+                select name="from" { @for (value, label) in starts { option value=(value) selected[given.text("from") == value] { (label) } } }
+            })) }
+            div.short data-when="from=offset" { (field("Offset", html! { input name="offset" type="number" value=(given.text("offset")); })) }
+            div data-when="from=time" { (field("Time in UTC, or an age", html! {
+                input name="time" value=(given.text("time")) placeholder="2026-11-29T08:30 or 10m" spellcheck="false";
+            })) }
+            div.text { (field("Search in key, value and headers", html! {
+                input name="text" type="search" value=(given.text("text")) autocomplete="off" spellcheck="false";
+            })) }
+            div.options {
+                label.check { input type="checkbox" name="ignore-case" checked[given.has("ignore-case")]; "Ignore case" }
+                label.check { input type="checkbox" name="regex" checked[given.has("regex")]; "Regex" }
+                button.primary type="submit" { "Show" }
+            }
+        }
+    }
+}
+
+fn largest_topics(visit: &Visit) -> Markup {
+    let mut topics: Vec<_> = visit.cluster.topics.iter().filter(|(_, topic)| !topic.is_internal).collect();
+    topics.sort_by_cached_key(|(_, topic)| Reverse(topic.records));
+    let rows = html! {
+        @for (name, topic) in topics.iter().take(LARGEST_MAX) {
+            tr { td.name { a href=(url("/messages", &[("topic", name)])) { (name) } } td.number { (format::known(topic.records.map(number))) } }
+        }
+    };
+    let content = match topics.is_empty() {
+        true => widgets::empty("There are no topics that this user may see."),
+        false => table("Topics with the most records", html! { th { "Topic" } th.number { "Records" } }, rows),
+    };
+    widgets::card("Topics with the most records", html! {}, content)
+}
+
+fn results(visit: &Visit, query: &SearchQuery) -> Markup {
+    let (given, is_live) = (&visit.given, query.start == ScanStart::Live);
+    let more = LIMITS.into_iter().find(|limit| *limit > query.limit).filter(|_| !is_live);
+    html! {
+        section.card #results data-search=(given.url("/messages/stream", &[])) data-limit=(query.limit) data-live[is_live] {
+            div.search-bar {
+                p #search-status { "Starting…" }
+                @if !is_live { progress max="1" value="0" aria-label="Progress of the search" {} }
+                button.small #stop type="button" { "Stop" }
+                @if !is_live { a.button.small href=(given.url("/messages/export", &[])) download { "Export as JSON lines" } }
+            }
+            div #search-notices .banner aria-live="polite" {}
+            div.record-heading aria-hidden="true" { span { "Time (UTC)" } span { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" } }
+            div #records {}
+            @if let Some(limit) = more {
+                p.omitted #more hidden { a.button href=(given.url("/messages", &[("limit", &limit.to_string())])) { "Show up to " (number(limit)) } }
+            }
+            (widgets::command(&query.command(given, &visit.console.options.command_arguments)))
+        }
+    }
+}
+
+fn admit(visit: &Visit) -> Result<(SearchQuery, OwnedSemaphorePermit), String> {
+    let query = SearchQuery::parse(&visit.given, &visit.cluster)?;
+    let permit = visit.console.searches.clone().try_acquire_owned();
+    Ok((query, permit.map_err(|_| "too many searches are running: stop one, and try again")?))
+}
+
+/// Returns a body with the chunks that a task writes. The task ends when the browser goes.
+fn streamed<F: Future<Output = ()> + Send + 'static>(write: impl FnOnce(Chunks) -> F) -> Body {
+    let (sender, mut receiver) = mpsc::channel(1);
+    let writing = Box::pin(write(sender.clone()));
+    task::spawn("console-search", async move {
+        runtime::select! {
+            () = sender.closed() => {}
+            () = writing => {}
+        }
+    });
+    Body::from_stream(stream::poll_fn(move |context| receiver.poll_recv(context)))
+}
+
+fn event(data: &Value) -> String {
+    format!("data: {data}\n\n")
+}
+
+pub(crate) async fn stream(visit: Visit) -> Response {
+    let body = match admit(&visit) {
+        Ok((query, permit)) => streamed(move |chunks| async move {
+            search(&visit, &query, &chunks).await;
+            drop(permit);
+        }),
+        Err(reason) => {
+            event(&json!({"status": "Not started", "notices": widgets::error(&reason).0, "hits": [], "done": true}))
+                .into()
+        }
+    };
+    ([(header::CONTENT_TYPE, "text/event-stream")], body).into_response()
+}
+
+async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
+    let (started_at, mut ranking) = (time::now(), Ranking::new(query));
+    let (mut scan, mut sent_at) = (Box::pin(Scan::open(visit.console.monitor.clone(), query)).await, started_at);
+    let mut is_first = true;
+    loop {
+        let next = scan.next().await;
+        if let Some((cursor, batch)) = next.as_ref().filter(|(_, batch)| !batch.is_empty())
+            && ranking.offer(*cursor, scan.round, batch, |record| record::summary(record, query.filter.as_ref()).0)
+        {
+            scan.satisfy(*cursor);
+        }
+        if next.is_some() && !is_first && sent_at.elapsed() < EVENT_INTERVAL {
+            continue;
+        }
+        let hits: Vec<(Rank, String)> = ranking.take_new();
+        let data = json!({
+            "hits": hits, "progress": scan.progress(), "done": next.is_none(), "full": ranking.is_full(),
+            "status": status(query, &scan, ranking.count(), next.is_none().then(|| started_at.elapsed())),
+            "notices": html! { @for notice in &scan.notices { div.notice.bad { (notice) } } }.0,
+        });
+        if chunks.send(Ok(event(&data))).await.is_err() || next.is_none() {
+            return;
+        }
+        task::yield_now().await;
+        (sent_at, is_first) = (time::now(), false);
+    }
+}
+
+/// Describes a search, which has ended if it is known how long it `took`.
+fn status(query: &SearchQuery, scan: &Scan, count: usize, took: Option<Duration>) -> String {
+    let (records, is_full) = (counted(count, "record"), count >= query.limit);
+    let searched = format!("{} ({})", counted(scan.records as usize, "record"), format::bytes(scan.bytes));
+    let end = if query.start == ScanStart::Newest { "newest" } else { "first" };
+    match (query.start, &query.filter, took) {
+        (ScanStart::Live, ..) => format!("Live: {} since the start", counted(scan.records as usize, "new record")),
+        (_, None, None) => format!("Reading: {records}"),
+        (_, None, Some(_)) if is_full => format!("The {end} {records}"),
+        (_, None, Some(_)) => records,
+        (_, Some(_), None) => format!("Searching: {} in {searched}", number(count)),
+        (_, Some(_), Some(_)) if is_full => format!("The {end} {records} that match"),
+        (_, Some(_), Some(took)) => format!("Found {} in {searched}, in {}", number(count), format::duration(took)),
+    }
+}
+
+/// Exports every record that matches, in the order of each partition.
+pub(crate) async fn export(visit: Visit) -> Response {
+    let (mut query, permit) = match admit(&visit) {
+        Ok(admitted) => admitted,
+        Err(reason) => return (StatusCode::UNPROCESSABLE_ENTITY, reason).into_response(),
+    };
+    if matches!(query.start, ScanStart::Newest | ScanStart::Live) {
+        query.start = ScanStart::Oldest;
+    }
+    let body = streamed(move |chunks| async move {
+        let result = write_lines(Box::pin(Scan::open(visit.console.monitor.clone(), &query)).await, &chunks).await;
+        // An error ends the response abruptly, so that the browser does not take the file for complete.
+        chunks.send(result).await.ok();
+        drop(permit);
+    });
+    let name = "attachment; filename=\"records.jsonl\"";
+    ([(header::CONTENT_TYPE, "application/jsonl"), (header::CONTENT_DISPOSITION, name)], body).into_response()
+}
+
+/// Sends the lines, and returns the last ones.
+async fn write_lines(mut scan: Scan, chunks: &Chunks) -> io::Result<String> {
+    let mut lines = String::new();
+    while let Some((_, batch)) = scan.next().await.filter(|_| scan.notices.is_empty()) {
+        for record in batch {
+            lines += &format!("{}\n", records::to_json(&record));
+            if lines.len() >= CHUNK_BYTES {
+                chunks.send(Ok(std::mem::take(&mut lines))).await.map_err(io::Error::other)?;
+            }
+        }
+    }
+    scan.notices.pop().map_or(Ok(lines), |notice| Err(io::Error::other(notice)))
+}

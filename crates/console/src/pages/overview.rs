@@ -1,0 +1,245 @@
+//! The Overview: what needs attention and why, the nodes by rack, the traffic, and the groups that lag most.
+
+use super::{
+    Visit,
+    format::{self, counted, known, number},
+    groups::{group_url, trend},
+    topics::topic_url,
+    widgets::{self, Tone, badge, capitalized, card, partition_badge, sentence, table, tile},
+};
+use crate::{
+    actions,
+    parameters::url,
+    snapshot::{NodeCondition, NodeStatus, PartitionState},
+    traffic,
+};
+use administration::health::{NodeState, Severity};
+use axum::response::Html;
+use maud::{Markup, html};
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// The most problems, partitions and groups that the page lists.
+const ROWS_MAX: usize = 5;
+
+pub(crate) async fn page(visit: Visit) -> Html<String> {
+    let cluster = &visit.cluster;
+    let subtitle = html! {
+        @if cluster.local.is_some() { "Local cluster at " } @else { "Cluster at " }
+        (visit.console.options.client.bootstrap.join(", "))
+        @if let Some(id) = &cluster.cluster_id { span.optional { " · id " (id) } }
+    };
+    let content = html! {
+        (widgets::heading("Overview", subtitle, cluster_buttons(&visit)))
+        (tiles(&visit))
+        div.columns {
+            div.stack { (nodes(&visit)) (traffic_card(&visit)) }
+            div.stack.side { (attention(&visit)) (lagging_groups(&visit)) }
+        }
+    };
+    visit.page("Overview", "Overview", content)
+}
+
+/// Returns the buttons that act on a whole local cluster.
+pub(super) fn cluster_buttons(visit: &Visit) -> Markup {
+    let is_running = visit.console.traffic.report().is_running;
+    let has_faults = visit.cluster.nodes.values().any(|node| matches!(node.condition, NodeCondition::Faulty(_)));
+    let switch = actions::address("traffic", &[("on", if is_running { "" } else { "1" })]);
+    html! {
+        @if visit.controls_nodes() {
+            button.switch type="button" role="switch" aria-checked=(is_running) data-run=(switch) { "Sample traffic" }
+            button type="button" data-run=(actions::address("heal", &[])) disabled[!has_faults] { "Heal" }
+        }
+        @if visit.cluster.local.is_some() { button type="button" data-dialog="/scenario" { "Save as scenario" } }
+    }
+}
+
+fn tiles(visit: &Visit) -> Markup {
+    let cluster = &visit.cluster;
+    let brokers = || cluster.nodes.values().filter(|node| node.is_broker);
+    let voters = || cluster.nodes.values().filter(|node| node.is_voter);
+    let (running, voting) = (
+        brokers().filter(|it| it.condition == NodeCondition::Running).count(),
+        voters().filter(|it| it.takes_part()).count(),
+    );
+    let topics = || cluster.topics.values().filter(|topic| !topic.is_internal);
+    let partitions: usize = cluster.topics.values().map(|topic| topic.partitions.len()).sum();
+    let unhealthy = cluster.topics.values().filter(|topic| topic.state != PartitionState::InSync);
+    let states: Vec<PartitionState> = unhealthy
+        .flat_map(|topic| topic.partitions.iter().map(|it| it.state(topic.min_isr)))
+        .filter(|it| *it != PartitionState::InSync)
+        .collect();
+    let offline = states.iter().filter(|state| **state == PartitionState::Offline).count();
+    let tone = |is_bad, is_short| {
+        if is_bad {
+            Tone::Bad
+        } else if is_short {
+            Tone::Warning
+        } else {
+            Tone::Neutral
+        }
+    };
+    let share = |part: usize, all: usize| known((all > 0).then(|| format!("{} of {}", number(part), number(all))));
+    let bytes = topics().filter_map(|topic| topic.bytes).reduce(u64::saturating_add);
+    let quorum = html! {
+        @match cluster.active_controller {
+            Some(id) => { "Node " (id) " is active" },
+            None if voters().count() > 0 => "No active controller",
+            None => "Not visible to this user",
+        }
+    };
+    html! {
+        div.tiles {
+            (tile("Brokers", &share(running, brokers().count()), tone(running == 0 && cluster.at > 0, running < brokers().count()), html! { "running" }))
+            (tile("Controller quorum", &share(voting, voters().count()), tone(voting > 0 && cluster.active_controller.is_none(), voting < voters().count()), quorum))
+            (tile("Partitions in sync", &share(partitions - states.len(), partitions), tone(offline > 0, !states.is_empty()), html! { (number(offline)) " offline" }))
+            (tile("Topics", &number(topics().count()), Tone::Neutral, html! { (bytes.map_or("in the cluster".into(), |it| format::bytes(it) + " of records")) }))
+            (tile("Records per second", &format::rate(topics().map(|topic| topic.rate).sum()), Tone::Neutral, html! { "produced" }))
+        }
+    }
+}
+
+fn attention(visit: &Visit) -> Markup {
+    let (cluster, backlog) = (&visit.cluster, visit.console.monitor.backlog());
+    let unhealthy = cluster.partitions().filter(|(_, topic, _)| topic.state != PartitionState::InSync);
+    let mut partitions: Vec<_> =
+        unhealthy.map(|(name, topic, it)| (it.state(topic.min_isr), topic.is_internal, name, it)).collect();
+    partitions.retain(|(state, ..)| *state != PartitionState::InSync && cluster.is_reachable());
+    partitions.sort_by_key(|(state, is_internal, ..)| (*is_internal, Reverse(*state)));
+    let content = html! {
+        ul.findings {
+            @for problem in cluster.problems.iter().take(ROWS_MAX) {
+                li class=(if problem.severity == Severity::Unavailable { "bad" } else { "warning" }) { (sentence(&problem.message)) }
+            }
+            @for (_, line) in backlog.transactions.iter().take(ROWS_MAX) { li.warning { (line) } }
+            @if cluster.at > 0 && cluster.problems.is_empty() && backlog.transactions.is_empty() {
+                li.good { "Nothing. All nodes are running, and every replica is in sync." }
+            }
+        }
+        (widgets::omitted(cluster.problems.len(), ROWS_MAX, "problem"))
+        @if !partitions.is_empty() {
+            ul.reasons {
+                @for (state, _, name, partition) in partitions.iter().take(ROWS_MAX) {
+                    li {
+                        a href=(topic_url(name)) { (name) "-" (partition.description.partition) }
+                        (partition_badge(*state))
+                        small { (sentence(&cluster.reason(name, partition))) }
+                    }
+                }
+            }
+            @if partitions.len() > ROWS_MAX {
+                p.omitted { a href="/topics?sort=state&internal=on" { "All " (number(partitions.len())) " partitions, by topic" } }
+            }
+        }
+    };
+    html! { div.attention { (card("Needs attention", html! {}, content)) } }
+}
+
+fn nodes(visit: &Visit) -> Markup {
+    let mut racks: BTreeMap<Option<&str>, Vec<&NodeStatus>> = BTreeMap::new();
+    for node in visit.cluster.nodes.values() {
+        racks.entry(node.rack.as_deref()).or_default().push(node);
+    }
+    let has_racks = racks.keys().any(Option::is_some);
+    let content = html! {
+        @if racks.is_empty() { (widgets::empty("No node has responded yet.")) }
+        div.racks {
+            @for (rack, nodes) in racks {
+                div.rack.only[!has_racks] {
+                    @if let Some(rack) = rack {
+                        div.rack-heading { span { "Rack " (rack) } a href=(url("/what-if", &[("rack", rack)])) { "What if this rack fails?" } }
+                    } @else if has_racks {
+                        div.rack-heading { span { "Without a rack" } }
+                    }
+                    div.nodes { @for node in nodes { (node_card(visit, node)) } }
+                }
+            }
+        }
+    };
+    card("Nodes", html! {}, content)
+}
+
+fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
+    let (id, tone) = (node.id.to_string(), Tone::of_node(node.condition));
+    let fault = |label: &str| visit.button("small", label, "fault", &[("fault", &label.to_lowercase()), ("node", &id)]);
+    let has_proxy = visit.cluster.local.as_ref().is_some_and(|local| local.has_proxy);
+    html! {
+        article class={ "node " (tone.class()) } aria-label=(capitalized(&node.name())) {
+            div.node-heading { h3 { (capitalized(&node.name())) } (badge(tone, &capitalized(node.condition.words()))) }
+            p {
+                @if let Some(address) = &node.address { (address) @if node.is_voter { " · " } }
+                @if visit.cluster.active_controller == Some(node.id) { b { "active controller" } } @else if node.is_voter { "voter" }
+            }
+            @if node.is_broker {
+                dl {
+                    div { dt { "Leads" } dd { (number(node.leaders)) } }
+                    div { dt { "Replicas" } dd { (number(node.replicas)) } }
+                    div { dt { "On disk" } dd { (known(node.bytes.map(format::bytes))) } }
+                }
+            }
+            @if visit.controls_nodes() {
+                div.buttons {
+                    @match node.condition {
+                        NodeCondition::Faulty(NodeState::Down) => {
+                            button.small.primary type="button" data-run=(actions::address("fault", &[("fault", "restart"), ("node", &id)])) { "Start" }
+                        },
+                        NodeCondition::Faulty(_) => {
+                            button.small.primary type="button" data-run=(actions::address("heal", &[])) { "Heal all" }
+                            (fault("Kill"))
+                        },
+                        _ => { (fault("Kill")) (fault("Pause")) (fault("Restart")) @if has_proxy { (fault("Isolate")) } },
+                    }
+                }
+            }
+            @if node.takes_part() { a.what-if href=(url("/what-if", &[("node", &id)])) { "What if it fails?" } }
+        }
+    }
+}
+
+fn traffic_card(visit: &Visit) -> Markup {
+    let report = visit.console.traffic.report();
+    let (produced, bands) = {
+        let history = visit.console.monitor.history.lock();
+        (history.produced.clone(), Vec::from_iter(history.faults.iter().map(|fault| (fault.from, fault.to))))
+    };
+    let figure = |label: &str, value: String, is_bad: bool| html! { div.bad[is_bad] { dt { (label) } dd { (value) } } };
+    let content = html! {
+        (widgets::chart("Records per second", produced.into_iter(), &bands))
+        @if report.is_running || report.acknowledged > 0 {
+            dl.figures {
+                (figure("Acknowledged", number(report.acknowledged), false))
+                (figure("Read back", number(report.verified), false))
+                (figure("Lost", number(report.lost), report.lost > 0))
+                (figure("Duplicated", number(report.duplicated), report.duplicated > 0))
+                (figure("Failed sends", number(report.failed), report.failed > 0))
+                (figure("Longest wait", format::duration(report.longest_wait), false))
+            }
+            p.note {
+                "The sample traffic in " a href=(topic_url(traffic::TOPIC)) { (traffic::TOPIC) } ", with acks=all."
+                @if let Some(error) = &report.error { " The last error was: " (error) }
+            }
+        } @else if visit.controls_nodes() {
+            p.note { "To see a failover, switch on the sample traffic, and kill a broker." }
+        }
+    };
+    card("Traffic", html! { "Records per second" }, content)
+}
+
+fn lagging_groups(visit: &Visit) -> Markup {
+    let snapshot = visit.console.monitor.groups();
+    let mut groups: Vec<_> = snapshot.groups.iter().filter_map(|(name, group)| Some((group.lag?, name))).collect();
+    groups.sort_by_key(|(lag, _)| Reverse(*lag));
+    let rows = html! {
+        @for (lag, name) in groups.iter().take(ROWS_MAX) {
+            tr { td.name { a href=(group_url(name)) { (name) } } td.number { (number(lag)) } td { (trend(visit, name)) } }
+        }
+    };
+    let content = html! {
+        @if let Some(error) = &snapshot.error { (widgets::error(&format!("cannot list the groups: {error}"))) }
+        @if !groups.is_empty() {
+            (table("Groups with the most lag", html! { th { "Group" } th.number { "Lag" } th { "Trend" } }, rows))
+        } @else if snapshot.error.is_none() {
+            (widgets::empty("No group has committed an offset."))
+        }
+    };
+    card("Most lag", html! { a href="/groups" { (counted(snapshot.groups.len(), "group")) } }, content)
+}

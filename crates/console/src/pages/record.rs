@@ -1,0 +1,245 @@
+//! One record: its line in a list, and its key, value and headers as text, JSON or hex.
+
+use super::{
+    Visit,
+    format::{self, number},
+    widgets::{self, table},
+};
+use crate::{
+    parameters::url,
+    search::{Scan, ScanStart, SearchQuery},
+};
+use administration::records::RecordFilter;
+use axum::{
+    http::{StatusCode, header},
+    response::{Html, IntoResponse, Response},
+};
+use client::{Bytes, ConsumerRecord, Offset, TimestampType};
+use maud::{Markup, html};
+use runtime::time;
+use std::fmt::Write;
+
+/// The bytes of a key or a value that a line shows, and how many of them precede a match.
+const EXCERPT_BYTES: usize = 200;
+const CONTEXT_BYTES: usize = 40;
+/// The bytes of a key or a value that the views show. A download has all.
+const TEXT_BYTES_MAX: usize = 2 << 20;
+const HEX_BYTES_MAX: usize = 64 << 10;
+const HEADERS_MAX: usize = 100;
+/// Deeper JSON is not indented further, so that the text grows by a bounded factor.
+const INDENT_MAX: usize = 12;
+
+/// Returns the record's line, which opens to its details.
+pub(super) fn summary(record: &ConsumerRecord, filter: Option<&RecordFilter>) -> Markup {
+    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
+    let address = url("/record", &[("topic", &record.topic), ("partition", &partition), ("offset", &offset)]);
+    html! {
+        details.record {
+            summary {
+                span.time { (timestamp(record)) }
+                span.place { (record.topic) "-" (partition) }
+                span.offset.number { (offset) }
+                span.key { (excerpt(record.key.as_ref(), filter)) }
+                span.value { (excerpt(record.value.as_ref(), filter)) }
+            }
+            div.record-details data-load=(address) { "Loading…" }
+        }
+    }
+}
+
+fn timestamp(record: &ConsumerRecord) -> String {
+    if record.timestamp.0 < 0 {
+        "none".into()
+    } else {
+        time::format_wall(record.timestamp.0).replace('T', " ").replace('Z', "")
+    }
+}
+
+/// Returns whether the bytes are UTF-8 without control characters other than white space. They may end within a symbol.
+fn is_text(bytes: &[u8]) -> bool {
+    let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    !bytes.iter().any(is_control) && str::from_utf8(bytes).err().is_none_or(|error| error.error_len().is_none())
+}
+
+/// Shows the start of a key or a value, or the part around its first match.
+fn excerpt(part: Option<&Bytes>, filter: Option<&RecordFilter>) -> Markup {
+    let Some(bytes) = part else { return html! { i { "null" } } };
+    let found = filter.and_then(|filter| filter.find(bytes)).filter(|found| !found.is_empty());
+    let head = &bytes[..bytes.len().min(EXCERPT_BYTES)];
+    let text = |range: std::ops::Range<usize>| String::from_utf8_lossy(&bytes[range]);
+    html! {
+        @if let Some(found) = found {
+            @let start = found.start.saturating_sub(CONTEXT_BYTES);
+            @let end = bytes.len().min(start + EXCERPT_BYTES);
+            @if start > 0 { "…" }
+            (text(start..found.start)) mark { (text(found.start..found.end.min(end))) } (text(found.end.min(end)..end))
+        } @else if bytes.is_empty() {
+            i { "empty" }
+        } @else if is_text(head) {
+            (text(0..head.len()))
+        } @else {
+            i { (format::bytes(bytes.len() as u64)) ": " } @for byte in head.iter().take(32) { (format!("{byte:02x} ")) }
+        }
+    }
+}
+
+/// Reads the record that the query names.
+async fn find(visit: &Visit) -> Result<ConsumerRecord, String> {
+    let offset =
+        visit.given.number::<i64>("offset")?.filter(|_| visit.given.has("topic") && visit.given.has("partition"));
+    let offset = Offset(offset.ok_or("name a topic, a partition and an offset")?);
+    let query = SearchQuery {
+        start: ScanStart::Offset(offset),
+        filter: None,
+        ..SearchQuery::parse(&visit.given, &visit.cluster)?
+    };
+    let _reading = visit.console.reading.lock().await;
+    let mut scan = Box::pin(Scan::open(visit.console.monitor.clone(), &query)).await;
+    let mut first = None;
+    while first.is_none()
+        && let Some((_, batch)) = scan.next().await
+    {
+        first = batch.into_iter().next();
+    }
+    let gone = || scan.notices.pop().unwrap_or_else(|| format!("the log has no record at offset {offset}"));
+    first.filter(|record| record.offset == offset).ok_or_else(gone)
+}
+
+pub(crate) async fn details(visit: Visit) -> Html<String> {
+    let record = match find(&visit).await {
+        Ok(record) => record,
+        Err(reason) => return Html(widgets::error(&reason).0),
+    };
+    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
+    let link = url(
+        "/messages",
+        &[("topic", &record.topic), ("partition", &partition), ("from", "offset"), ("offset", &offset)],
+    );
+    let headers = html! {
+        @for header in record.headers.iter().take(HEADERS_MAX) {
+            tr { td.name { code { (header.key) } } td.name { code { (header_value(header.value.as_ref())) } } }
+        }
+    };
+    let markup = html! {
+        p.note {
+            a href=(link) { (record.topic) "-" (partition) " at offset " (offset) }
+            @if record.timestamp_type == TimestampType::CreateTime { " · created " } @else { " · appended " } (timestamp(&record))
+            " · leader epoch " (record.leader_epoch)
+        }
+        (viewer("Key", record.key.as_ref(), None))
+        (viewer("Value", record.value.as_ref(), Some(visit.given.url("/record/value", &[]))))
+        @if !record.headers.is_empty() {
+            (table("Headers", html! { th { "Header" } th { "Value" } }, headers))
+            (widgets::omitted(record.headers.len(), HEADERS_MAX, "header"))
+        }
+    };
+    Html(markup.0)
+}
+
+fn header_value(value: Option<&Bytes>) -> Markup {
+    match value.filter(|bytes| (1..=HEX_BYTES_MAX).contains(&bytes.len()) && is_text(bytes)) {
+        Some(bytes) => html! { (String::from_utf8_lossy(bytes)) },
+        None => excerpt(value, None),
+    }
+}
+
+/// Returns the value as a file.
+pub(crate) async fn value(visit: Visit) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream"),
+        (header::CONTENT_DISPOSITION, "attachment; filename=\"value.bin\""),
+    ];
+    match find(&visit).await {
+        Ok(record) => (headers, record.value.unwrap_or_default()).into_response(),
+        Err(reason) => (StatusCode::NOT_FOUND, reason).into_response(),
+    }
+}
+
+/// Shows a key or a value in each of the views that it has, starting with the most readable one.
+fn viewer(title: &str, part: Option<&Bytes>, download: Option<String>) -> Markup {
+    let Some(bytes) = part.filter(|bytes| !bytes.is_empty()) else {
+        return html! { div.viewer { div.viewer-bar { b { (title) } span.muted { @if part.is_some() { "empty, 0 bytes" } @else { "null" } } } } };
+    };
+    let shown = &bytes[..bytes.len().min(TEXT_BYTES_MAX)];
+    let mut views =
+        vec![("Text", String::from_utf8_lossy(shown).into_owned(), TEXT_BYTES_MAX), ("Hex", hex(bytes), HEX_BYTES_MAX)];
+    let is_readable = is_text(shown);
+    if let Some(json) = indent_json(shown) {
+        views.insert(0, ("JSON", json, TEXT_BYTES_MAX));
+    }
+    let first = if is_readable { views[0].0 } else { "Hex" };
+    html! {
+        div.viewer {
+            div.viewer-bar {
+                b { (title) }
+                span.muted { (format::bytes(bytes.len() as u64)) @if !is_readable { ", not UTF-8 text" } }
+                div.segments { @for (name, ..) in &views { button.small type="button" data-view=(name) aria-pressed=(*name == first) { (name) } } }
+                @if let Some(address) = download { a.button.small href=(address) download { "Download" } }
+            }
+            @for (name, text, limit) in &views {
+                pre data-pane=(name) hidden[*name != first] tabindex="0" {
+                    (text)
+                    @if bytes.len() > *limit { i { "\nAnd " (number(bytes.len() - limit)) " more bytes." } }
+                }
+            }
+        }
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let mut dump = String::new();
+    for (index, line) in bytes[..bytes.len().min(HEX_BYTES_MAX)].chunks(16).enumerate() {
+        let digits: Vec<String> = line.iter().map(|byte| format!("{byte:02x}")).collect();
+        let symbols: String =
+            line.iter().map(|byte| if byte.is_ascii_graphic() { char::from(*byte) } else { '.' }).collect();
+        writeln!(dump, "{:08x}  {:47}  {symbols}", index * 16, digits.join(" ")).ok();
+    }
+    dump
+}
+
+/// Indents a JSON object or array. It copies the tokens, because parsing would round numbers and drop repeated keys.
+fn indent_json(bytes: &[u8]) -> Option<String> {
+    let text = str::from_utf8(bytes).ok()?.trim();
+    if !text.starts_with(['{', '[']) || serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
+        return None;
+    }
+    let (mut out, mut depth, mut is_quoted, mut is_escaped, mut previous) = (String::new(), 0, false, false, ' ');
+    for symbol in text.chars() {
+        if is_quoted {
+            (is_quoted, is_escaped) = (is_escaped || symbol != '"', !is_escaped && symbol == '\\');
+        } else if symbol.is_ascii_whitespace() {
+            continue;
+        } else {
+            let (has_opened, closes) = (matches!(previous, '{' | '['), matches!(symbol, '}' | ']'));
+            depth = depth + usize::from(has_opened) - usize::from(closes);
+            if previous == ',' || has_opened != closes {
+                out += &format!("\n{}", "  ".repeat(depth.min(INDENT_MAX)));
+            } else if previous == ':' {
+                out.push(' ');
+            }
+            (is_quoted, previous) = (symbol == '"', symbol);
+        }
+        out.push(symbol);
+    }
+    Some(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_is_indented_without_changing_its_tokens() {
+        let indented = indent_json(br#" {"a,\"{":12345678901234567890123, "a" : [ ],"b":[1.0]}"#).unwrap();
+        assert_eq!(indented, "{\n  \"a,\\\"{\": 12345678901234567890123,\n  \"a\": [],\n  \"b\": [\n    1.0\n  ]\n}");
+        assert_eq!((indent_json(b"{\"a\":"), indent_json(b"7")), (None, None));
+    }
+
+    #[test]
+    fn excerpt_escapes_text_and_marks_match_far_from_start() {
+        let (value, filter) =
+            (Bytes::from("x".repeat(500) + "<b>needle</b>"), RecordFilter::new("needle", false, false).unwrap());
+        let markup = excerpt(Some(&value), Some(&filter)).0;
+        assert!(markup.starts_with("…x") && markup.ends_with("&lt;b&gt;<mark>needle</mark>&lt;/b&gt;"), "{markup}");
+    }
+}

@@ -1,0 +1,255 @@
+//! The list of topics, and the partitions and the configuration of one.
+
+use super::{
+    Visit,
+    format::{self, counted, known, number},
+    groups::group_url,
+    listing::Listing,
+    widgets::{self, Tone, card, partition_badge, sentence, table, tile},
+};
+use crate::{
+    parameters::url,
+    snapshot::{PartitionState, PartitionStatus, TopicStatus},
+};
+use axum::response::Html;
+use client::{
+    Admin, Cluster,
+    admin::{ConfigEntry, ConfigResource},
+};
+use maud::{Markup, html};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(3);
+/// The source of a value that is set on the topic itself.
+const TOPIC_SOURCE: i8 = 1;
+/// The most groups that the page of a topic links to.
+const GROUPS_MAX: usize = 20;
+
+pub(crate) fn topic_url(name: &str) -> String {
+    url("/topic", &[("name", name)])
+}
+
+pub(crate) async fn list(visit: Visit) -> Html<String> {
+    let (listing, shows_internal) = (Listing::new("/topics", &visit.given, "name"), visit.given.has("internal"));
+    let visible = visit.cluster.topics.iter().filter(|(_, topic)| shows_internal || !topic.is_internal);
+    let mut topics: Vec<_> = visible.clone().filter(|(name, _)| listing.matches(name)).collect();
+    let key: Option<fn(&TopicStatus) -> i64> = match listing.sort {
+        "partitions" => Some(|topic| topic.partitions.len() as i64),
+        "records" => Some(|topic| topic.records.unwrap_or(-1)),
+        "size" => Some(|topic| topic.bytes.map_or(-1, |bytes| bytes as i64)),
+        "rate" => Some(|topic| (topic.rate * 10.0) as i64),
+        "state" => Some(|topic| topic.state as i64),
+        _ => None,
+    };
+    if let Some(key) = key {
+        topics.sort_by_cached_key(|(_, topic)| Reverse(key(topic)));
+    }
+    let (rows, pager) = listing.page(&topics);
+    let headings = html! {
+        (listing.heading("", "name", "Topic"))
+        (listing.heading("number optional", "partitions", "Partitions"))
+        th.number.optional { "Replicas" }
+        (listing.heading("number", "records", "Records"))
+        (listing.heading("number optional", "size", "Size"))
+        (listing.heading("number optional", "rate", "Records/s"))
+        (listing.heading("", "state", "State"))
+    };
+    let internal =
+        html! { label.check { input type="checkbox" name="internal" checked[shows_internal]; "Internal topics" } };
+    let subtitle =
+        html! { @if listing.is_filtered() { (number(topics.len())) " of " } (counted(visible.count(), "topic")) };
+    let content = html! {
+        (widgets::heading("Topics", subtitle, visit.button("primary", "Create topic", "create-topic", &[])))
+        section.card {
+            (listing.filter_form("Filter topics", internal))
+            @if rows.is_empty() {
+                (widgets::empty(if listing.is_filtered() { "No topic matches the filter." } else { "There are no topics that this user may see." }))
+            } @else {
+                (table("Topics", headings, html! { @for (name, topic) in rows { (topic_row(name, topic)) } }))
+            }
+            (pager)
+            (size_note(&visit))
+        }
+    };
+    visit.page("Topics", "Topics", content)
+}
+
+fn size_note(visit: &Visit) -> Markup {
+    html! { @if let Some(error) = &visit.cluster.size_error { p.note { "The sizes are unknown: " (error) } } }
+}
+
+fn topic_row(name: &str, topic: &TopicStatus) -> Markup {
+    html! {
+        tr {
+            td.name { a href=(topic_url(name)) { (name) } }
+            td.number.optional { (number(topic.partitions.len())) }
+            td.number.optional { (topic.replication_factor()) }
+            td.number { (known(topic.records.map(number))) }
+            td.number.optional { (known(topic.bytes.map(format::bytes))) }
+            td.number.optional { (format::rate(topic.rate)) }
+            td { (partition_badge(topic.state)) }
+        }
+    }
+}
+
+/// Returns the page of a topic around the content of one of its tabs.
+fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> Markup) -> Html<String> {
+    let name = visit.given.text("name");
+    let back = html! { a href="/topics" { "All topics" } };
+    let topic = match visit.cluster.topic(name) {
+        Ok(topic) => topic,
+        Err(reason) => {
+            return visit.page(
+                "Topics",
+                name,
+                html! { (widgets::heading(name, back, html! {})) (widgets::error(&reason)) },
+            );
+        }
+    };
+    let subject = [("topic", name)];
+    let buttons = html! {
+        @if !topic.is_internal {
+            (visit.button("primary", "Produce", "produce", &subject))
+            (visit.button("", "Add partitions", "grow-topic", &subject))
+            (visit.button("danger", "Empty", "empty-topic", &subject))
+            (visit.button("danger", "Delete", "delete-topic", &subject))
+        }
+    };
+    let tabs = [
+        ("Partitions", topic_url(name)),
+        ("Configuration", url("/topic/configuration", &[("name", name)])),
+        ("Messages", url("/messages", &subject)),
+        ("Timeline", url("/timeline", &[("partition", &format!("{name}-0"))])),
+    ];
+    let min_isr = known(topic.min_isr.map(|count| count.to_string()));
+    let page = html! {
+        (widgets::heading(name, back, buttons))
+        div.tiles {
+            (tile("Partitions", &number(topic.partitions.len()), Tone::Neutral, partition_badge(topic.state)))
+            (tile("Replicas", &number(topic.replication_factor()), Tone::Neutral, html! { "min.insync.replicas " (min_isr) }))
+            (tile("Records", &known(topic.records.map(number)), Tone::Neutral, html! { "by their offsets" }))
+            (tile("Size", &known(topic.bytes.map(format::bytes)), Tone::Neutral, html! { "of one replica" }))
+            (tile("Records per second", &format::rate(topic.rate), Tone::Neutral, html! { "produced" }))
+        }
+        nav.tabs aria-label="This topic" {
+            @for (label, target) in tabs { a href=(target) aria-current=[(label == tab).then_some("page")] { (label) } }
+        }
+        (content(name, topic))
+    };
+    visit.page("Topics", name, page)
+}
+
+pub(crate) async fn partitions(visit: Visit) -> Html<String> {
+    frame(&visit, "Partitions", |name, topic| {
+        let (rows, pager) = Listing::new("/topic", &visit.given, "").page(&topic.partitions);
+        let headings = html! {
+            th { "Partition" } th { "Replicas" } th.number.optional { "Leader epoch" } th.number.optional { "Start offset" }
+            th.number.optional { "High watermark" } th.number.optional { "Size" } th.number.optional { "Records/s" } th { "State" }
+        };
+        html! {
+            section.card {
+                (table("Partitions", headings, html! { @for partition in rows { (partition_row(&visit, name, topic, partition)) } }))
+                (pager)
+                p.note.key { span.replica.leader { "1" } "leader" span.replica { "2" } "in sync" span.replica.out { "3" } "not in sync" }
+                (size_note(&visit))
+            }
+            (consumers(&visit, name))
+        }
+    })
+}
+
+fn partition_row(visit: &Visit, name: &str, topic: &TopicStatus, partition: &PartitionStatus) -> Markup {
+    let (described, state) = (&partition.description, partition.state(topic.min_isr));
+    let index = described.partition.to_string();
+    html! {
+        tr {
+            td { a.index href=(url("/messages", &[("topic", name), ("partition", &index)])) title="Show its records" { (index) } }
+            td.replicas {
+                @for id in &described.replicas {
+                    @let (is_leader, is_out) = (described.leader == Some(*id), !described.isr.contains(id) || described.leader.is_none());
+                    span.replica.leader[is_leader].out[is_out] {
+                        (id) span.spoken { @if is_leader { " leads " } @else if is_out { " is not in sync " } @else { " is in sync " } }
+                    }
+                }
+            }
+            td.number.optional { (described.leader_epoch) }
+            td.number.optional { (known(partition.start.map(number))) }
+            td.number.optional { (known(partition.end.map(number))) }
+            td.number.optional { (known(partition.bytes().map(format::bytes))) }
+            td.number.optional { (format::rate(partition.rate)) }
+            td.state {
+                (partition_badge(state))
+                @if state != PartitionState::InSync { small { (sentence(&visit.cluster.reason(name, partition))) } }
+            }
+        }
+    }
+}
+
+fn consumers(visit: &Visit, topic: &str) -> Markup {
+    let snapshot = visit.console.monitor.groups();
+    let mut groups = Vec::new();
+    for (name, group) in snapshot.groups.iter() {
+        let mut rows = group.partitions.iter().filter(|row| *row.partition.topic == *topic).peekable();
+        if rows.peek().is_some() {
+            groups.push((name, rows.filter_map(|row| row.lag()).reduce(i64::saturating_add)));
+        }
+    }
+    groups.sort_by_key(|(_, lag)| Reverse(*lag));
+    let rows = html! {
+        @for (name, lag) in groups.iter().take(GROUPS_MAX) {
+            tr { td.name { a href=(group_url(name)) { (name) } } td.number { (known(lag.map(number))) } }
+        }
+    };
+    html! {
+        @if !groups.is_empty() {
+            (card("Consumer groups", html! {}, html! {
+                (table("Consumer groups", html! { th { "Group" } th.number { "Lag in this topic" } }, rows))
+                (widgets::omitted(groups.len(), GROUPS_MAX, "group"))
+            }))
+        }
+    }
+}
+
+/// The table is not in a snapshot, so it is left out when the browser only refreshes the rest of the page.
+pub(crate) async fn configuration(visit: Visit) -> Html<String> {
+    let is_wanted = !visit.given.has("refresh") && visit.cluster.topic(visit.given.text("name")).is_ok();
+    let entries = if is_wanted { Box::pin(describe_configuration(&visit)).await } else { Ok(BTreeMap::new()) };
+    frame(&visit, "Configuration", |name, _| {
+        let rows = |entries: &BTreeMap<String, ConfigEntry>| {
+            let mut entries = Vec::from_iter(entries);
+            entries.sort_by_key(|(_, entry)| entry.source != TOPIC_SOURCE);
+            html! { @for (key, entry) in entries { (config_row(&visit, name, key, entry)) } }
+        };
+        let headings = html! { th { "Key" } th { "Value" } th.optional { "Set on" } th { span.spoken { "Action" } } };
+        html! {
+            section.card data-keep data-reload {
+                @match &entries {
+                    Ok(entries) => (table("Configuration", headings, rows(entries))),
+                    Err(reason) => (widgets::error(&format!("cannot read the configuration: {reason}"))),
+                }
+            }
+        }
+    })
+}
+
+async fn describe_configuration(visit: &Visit) -> Result<BTreeMap<String, ConfigEntry>, client::ClientError> {
+    let admin = Admin::new(Cluster::new(visit.console.monitor.client_options()), CONFIG_TIMEOUT);
+    let resources = [ConfigResource::Topic(visit.given.text("name").to_owned())];
+    admin.describe_configs(&resources).await?.pop().map_or(Ok(BTreeMap::new()), |described| described.entries)
+}
+
+fn config_row(visit: &Visit, topic: &str, key: &str, entry: &ConfigEntry) -> Markup {
+    let value = entry.value.as_deref().unwrap_or_default();
+    html! {
+        tr.overridden[entry.source == TOPIC_SOURCE] {
+            td.name { code { (key) } }
+            td.name { @if entry.is_sensitive { "hidden" } @else { code { (value) } } }
+            td.optional { @match entry.source { TOPIC_SOURCE => "this topic", 2..=4 => "the brokers", _ => span.muted { "default" } } }
+            td.number {
+                @if !entry.is_read_only {
+                    (visit.button("small", "Edit", "configure-topic", &[("topic", topic), ("key", key), ("current", value)]))
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Pure. Writes the nodes of a local cluster and its recent faults as a scenario for `gregor sim run`.
+//!
+//! The simulated controller places the replicas in its own way. A fault therefore names its node by the role that it
+//! had, such as `leader of orders-0`. Faults that overlap keep their node ids, because two roles may fall to one node.
+
+use crate::{
+    history::FaultPeriod,
+    snapshot::{ClusterSnapshot, TopicStatus},
+    traffic,
+};
+use scenario::{ClusterSpec, Scenario, TimeSpan, TimelineStep, TopicSpec, Workload, WorkloadKind};
+
+/// The time of the first fault, and the time that the clients get after the last change, in milliseconds.
+const LEAD_MS: u64 = 5_000;
+const TAIL_MS: u64 = 20_000;
+/// A topic with more partitions would make the run slow.
+const PARTITIONS_MAX: usize = 64;
+
+/// Returns the topic that a scenario gets: that of the sample traffic, or else the one with the most records.
+pub(crate) fn topic(cluster: &ClusterSnapshot) -> Option<(&str, &TopicStatus)> {
+    let topics = cluster.topics.iter().filter(|(_, it)| !it.is_internal && it.partitions.len() <= PARTITIONS_MAX);
+    topics.map(|(name, topic)| (&**name, topic)).max_by_key(|(name, topic)| (*name == traffic::TOPIC, topic.records))
+}
+
+/// Returns the text of the file.
+///
+/// # Errors
+/// There is no fault, or a scenario cannot have this cluster.
+pub(crate) fn write(spec: ClusterSpec, cluster: &ClusterSnapshot, faults: &[FaultPeriod]) -> Result<String, String> {
+    let mut faults: Vec<&FaultPeriod> = faults.iter().filter(|it| scenario::fault::find(it.kind).is_some()).collect();
+    faults.sort_by_key(|fault| fault.from);
+    let first = faults.first().ok_or("no node has had a fault in the last ten minutes: kill or pause one first")?.from;
+    let topic = topic(cluster).map_or_else(
+        || TopicSpec::new("orders", spec.brokers),
+        |(name, topic)| TopicSpec {
+            replicas: i16::try_from(topic.replication_factor()).ok(),
+            min_insync_replicas: topic.min_isr.and_then(|count| i32::try_from(count).ok()),
+            ..TopicSpec::new(name, topic.partitions.len() as i32)
+        },
+    );
+    let time = |at: i64| LEAD_MS + (at - first).unsigned_abs() / 100 * 100;
+    let step = |fault: &&FaultPeriod| TimelineStep {
+        at: Some(TimeSpan::millis(time(fault.from))),
+        fault: Some(fault.kind.to_owned()),
+        node: Some(selector(fault, &faults, &topic.name)),
+        duration: fault.to.map(|to| TimeSpan::millis((time(to) - time(fault.from)).max(100))),
+        ..TimelineStep::default()
+    };
+    let last = faults.iter().map(|fault| time(fault.to.unwrap_or(fault.from))).max().unwrap_or(LEAD_MS);
+    let scenario = Scenario {
+        title: "The faults that were injected into a local cluster".to_owned(),
+        duration: TimeSpan::millis((last + TAIL_MS).next_multiple_of(1000)),
+        cluster: spec,
+        workloads: [WorkloadKind::Produce, WorkloadKind::Group].map(|kind| Workload::new(kind, &topic.name)).into(),
+        timeline: faults.iter().map(step).collect(),
+        topics: vec![topic.clone()],
+        ..Scenario::default()
+    };
+    // Loading checks the scenario, and drops the properties that hold an address or a credential.
+    Ok(Scenario::parse(&scenario.to_toml()).map_err(|error| error.message)?.to_toml())
+}
+
+fn selector(fault: &FaultPeriod, all: &[&FaultPeriod], topic: &str) -> String {
+    let end = |fault: &FaultPeriod| fault.to.unwrap_or(i64::MAX);
+    let overlaps = all.iter().any(|it| !std::ptr::eq(*it, fault) && it.from <= end(fault) && fault.from <= end(it));
+    match &fault.led {
+        Some(tp) if !overlaps && *tp.topic == *topic => format!("leader of {tp}"),
+        _ if !overlaps && fault.was_active_controller => "active controller".to_owned(),
+        _ => fault.node.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::snapshot::fixture::cluster;
+    use client::{PartitionIndex, PartitionName};
+
+    #[test]
+    fn scenario_names_roles_unless_faults_overlap_and_has_no_credentials() {
+        let led = Some(PartitionName::new("orders", PartitionIndex(0)));
+        let fault =
+            |kind, node, from, to| FaultPeriod { kind, node, from, to, led: led.clone(), was_active_controller: false };
+        let faults = [
+            fault("kill", 2, 1_000, Some(4_000)),
+            fault("pause", 1, 9_000, None),
+            fault("restart", 3, 9_500, Some(9_510)),
+        ];
+        let mut spec = ClusterSpec::default();
+        spec.properties.set("ssl.keystore.password", "hunter2");
+        let text = write(spec, &cluster(1, &[&[2, 1, 3]]), &faults).unwrap();
+        let steps = Scenario::parse(&text).unwrap().timeline.into_iter();
+        let steps =
+            steps.map(|step| format!("{} {} {:?}", step.at.unwrap(), step.node.unwrap(), step.duration.map(|it| it.0)));
+        assert_eq!(Vec::from_iter(steps), ["5s leader of orders-0 Some(3s)", "13s 1 None", "13500ms 3 Some(100ms)"]);
+        assert!(!text.contains("hunter2"));
+    }
+}

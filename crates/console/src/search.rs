@@ -1,0 +1,366 @@
+//! Reads a range of records from many partitions, one batch at a time, and keeps those that match a filter.
+//!
+//! It fetches by itself and not with a consumer, to hold only one decoded batch, to pass over a batch that cannot match
+//! or cannot be decoded, and to read backwards. A log can only be fetched forwards, so "newest first" reads windows of
+//! growing size, each before the previous one. A partition that cannot be read gets a notice, and the others go on.
+//! Records of open and aborted transactions are included.
+
+mod query;
+mod ranking;
+
+pub(crate) use query::{LIMITS, ScanStart, SearchQuery};
+pub(crate) use ranking::{Rank, Ranking};
+
+use crate::{
+    monitor::Monitor,
+    offsets::{self, EARLIEST, LATEST},
+};
+use administration::{health::ProbePlan, records::RecordFilter};
+use bytes::{Buf, Bytes};
+use client::{ClientError, Compression, ConsumerRecord, ErrorCode, IsolationLevel, Offset, PartitionName, TopicId};
+use futures_util::future::join_all;
+use protocol::{
+    messages::{
+        FetchRequest, FetchResponse, WireBrokerId,
+        fetch_request::{FetchPartition, FetchTopic},
+        topic_name,
+    },
+    record_batch::{BatchError, BatchHeader, Record, batches, check_crc, records},
+};
+use runtime::time::{self, Instant};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a partition may fail, as during an election, before it gets a notice. A live tail keeps trying afterwards.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// The pause after a round of fetches that got nothing.
+const IDLE_PAUSE: Duration = Duration::from_millis(200);
+/// The bytes that one round asks of all leaders together, and of one partition.
+const ROUND_BYTES: usize = 8 << 20;
+const PARTITION_BYTES: i32 = 2 << 20;
+/// The most partitions in one fetch, except in a live tail.
+const PARTITIONS_PER_FETCH: usize = 64;
+/// The most memory that a decoded batch may take.
+const BATCH_BYTES_MAX: usize = 32 << 20;
+/// The last version of Fetch that names its topics.
+const FETCH_VERSION: i16 = 12;
+const WINDOW_GROWTH: i64 = 4;
+const WINDOW_MAX: i64 = 1 << 20;
+const NOTICES_MAX: usize = 20;
+
+/// The progress in one partition.
+#[derive(Debug)]
+struct Cursor {
+    tp: PartitionName,
+    /// The offsets that are being read, and the next one of them.
+    window: Range<i64>,
+    next: i64,
+    /// The offsets from here to the start of the window are read afterwards.
+    floor: i64,
+    failing_since: Option<Instant>,
+}
+
+impl Cursor {
+    fn is_done(&self) -> bool {
+        self.next >= self.window.end && self.floor >= self.window.start
+    }
+
+    fn remaining(&self) -> i64 {
+        (self.window.end - self.next).max(0).saturating_add((self.window.start - self.floor).max(0))
+    }
+
+    fn finish(&mut self) {
+        (self.next, self.floor) = (self.window.end, self.window.start);
+    }
+
+    /// Moves on to the previous window, if this one has been read.
+    fn turn(&mut self) {
+        if self.next >= self.window.end && self.floor < self.window.start {
+            let size = (self.window.end - self.window.start).saturating_mul(WINDOW_GROWTH).clamp(1, WINDOW_MAX);
+            self.window = (self.window.start - size).max(self.floor)..self.window.start;
+            self.next = self.window.start;
+        }
+    }
+}
+
+/// A search in progress, with connections of its own.
+pub(crate) struct Scan {
+    monitor: Arc<Monitor>,
+    brokers: ProbePlan,
+    start: ScanStart,
+    filter: Option<RecordFilter>,
+    cursors: Vec<Cursor>,
+    /// The batches that are not decoded yet, with the index of their cursor.
+    fetched: VecDeque<(usize, Bytes)>,
+    /// The number of offsets to read at the start.
+    total: f64,
+    /// The number of rounds of fetches.
+    pub(crate) round: usize,
+    /// The number and the stored size of the records that were examined.
+    pub(crate) records: u64,
+    pub(crate) bytes: u64,
+    /// What could not be read, and why.
+    pub(crate) notices: Vec<String>,
+}
+
+impl Scan {
+    /// Looks up where each partition starts and ends.
+    pub(crate) async fn open(monitor: Arc<Monitor>, query: &SearchQuery) -> Self {
+        let (cluster, isolation) = (monitor.cluster(), IsolationLevel::ReadUncommitted);
+        let brokers = ProbePlan::new(&monitor.options().client, REQUEST_TIMEOUT);
+        let ends = offsets::list(&brokers, &cluster, &query.partitions, LATEST, isolation).await;
+        let time = if let ScanStart::Time(time) = query.start { time } else { EARLIEST };
+        let starts = offsets::list(&brokers, &cluster, &query.partitions, time, isolation).await;
+        let (start, filter, cursors, fetched) = (query.start, query.filter.clone(), Vec::new(), VecDeque::new());
+        let notices = Vec::new();
+        let mut scan = Self {
+            monitor,
+            brokers,
+            start,
+            filter,
+            cursors,
+            fetched,
+            total: 0.0,
+            round: 0,
+            records: 0,
+            bytes: 0,
+            notices,
+        };
+        for (tp, end) in ends {
+            let known_end = cluster.partition(&tp).and_then(|partition| partition.end);
+            let (first, end) = match (starts.get(&tp).cloned().unwrap_or(Ok(None)), end, known_end) {
+                (Ok(first), Ok(Some(end)), _) => (first.unwrap_or(end).0, end.0),
+                (.., Some(end)) if start == ScanStart::Live => (end.0, end.0),
+                (Err(reason), ..) | (_, Err(reason), _) => {
+                    scan.notice(format!("{tp} cannot be read: {reason}"));
+                    continue;
+                }
+                (Ok(_), Ok(None), _) => continue,
+            };
+            let window = match start {
+                ScanStart::Newest => (end - query.limit as i64).max(first)..end,
+                ScanStart::Oldest | ScanStart::Time(_) => first..end,
+                ScanStart::Offset(Offset(offset)) if offset < 0 => end.saturating_add(offset).max(first)..end,
+                ScanStart::Offset(Offset(offset)) => offset.max(first)..end,
+                ScanStart::Live => end..i64::MAX,
+            };
+            let floor = if start == ScanStart::Newest { first } else { window.start };
+            scan.cursors.push(Cursor { tp, next: window.start, window, floor, failing_since: None });
+        }
+        scan.total = scan.remaining();
+        scan
+    }
+
+    fn remaining(&self) -> f64 {
+        self.cursors.iter().map(|cursor| cursor.remaining() as f64).sum()
+    }
+
+    /// Returns the share of the offsets that need not be read any more, from 0 to 1.
+    pub(crate) fn progress(&self) -> f64 {
+        1.0 - self.remaining() / self.total.max(1.0)
+    }
+
+    fn notice(&mut self, text: String) {
+        if self.notices.len() < NOTICES_MAX && !self.notices.contains(&text) {
+            self.notices.push(text);
+        } else if self.notices.len() == NOTICES_MAX {
+            self.notices.push("further errors are not shown".to_owned());
+        }
+    }
+
+    /// Stops reading a partition, because its remaining records rank below those that are kept. The rest of a window
+    /// that is read backwards ranks higher.
+    pub(crate) fn satisfy(&mut self, cursor: usize) {
+        let cursor = &mut self.cursors[cursor];
+        match self.start {
+            ScanStart::Newest => cursor.floor = cursor.window.start,
+            ScanStart::Oldest | ScanStart::Offset(_) | ScanStart::Time(_) => cursor.finish(),
+            ScanStart::Live => {}
+        }
+    }
+
+    /// Returns the matching records of the next batch, which may be none, and the number of their cursor. Returns
+    /// `None` at the end.
+    pub(crate) async fn next(&mut self) -> Option<(usize, Vec<ConsumerRecord>)> {
+        if self.fetched.is_empty() {
+            if self.cursors.iter().all(Cursor::is_done) {
+                return None;
+            }
+            Box::pin(self.fetch()).await;
+        }
+        let Some((index, mut bytes)) = self.fetched.pop_front() else { return Some((0, Vec::new())) };
+        let (tp, next) = (self.cursors[index].tp.clone(), self.cursors[index].next);
+        let (header, batch) = match batches(&bytes).next() {
+            Some(Ok(batch)) if next < self.cursors[index].window.end => batch,
+            Some(Err(error)) => {
+                self.notice(format!("{tp} cannot be decoded from offset {next} on: {error}"));
+                let cursor = &mut self.cursors[index];
+                cursor.next = cursor.window.end;
+                return Some((index, Vec::new()));
+            }
+            Some(Ok(_)) | None => return Some((index, Vec::new())),
+        };
+        let wanted = next..self.cursors[index].window.end;
+        let found = self.decode(&header, batch, &wanted).unwrap_or_else(|error| {
+            let (first, last) = (header.base_offset, header.last_offset());
+            self.notice(format!("{tp}: the batch with offsets {first} to {last} cannot be decoded: {error}"));
+            Vec::new()
+        });
+        self.cursors[index].next = header.next_offset().0.max(next.saturating_add(1));
+        bytes.advance(header.size());
+        self.fetched.push_front((index, bytes));
+        Some((index, found.into_iter().map(|record| consumer_record(&tp, &header, record)).collect()))
+    }
+
+    fn decode(&mut self, header: &BatchHeader, batch: &[u8], wanted: &Range<i64>) -> Result<Vec<Record>, BatchError> {
+        check_crc(header, batch)?;
+        if header.is_control() {
+            return Ok(Vec::new());
+        }
+        let overlap = header.next_offset().0.min(wanted.end).saturating_sub(header.base_offset.0.max(wanted.start));
+        let count = overlap.min(header.record_count.into()).max(0).unsigned_abs();
+        self.records += count;
+        self.bytes += batch.len() as u64 * count / u64::from(header.record_count.unsigned_abs()).max(1);
+        let is_plain = header.compression() == Some(Compression::None);
+        if is_plain && self.filter.as_ref().is_some_and(|filter| !filter.may_match_in(batch)) {
+            return Ok(Vec::new());
+        }
+        let mut found = records(batch, BATCH_BYTES_MAX)?;
+        found.retain(|it| {
+            let matches = |filter: &RecordFilter| filter.matches(it.key.as_deref(), it.value.as_deref(), &it.headers);
+            wanted.contains(&it.offset.0) && self.filter.as_ref().is_none_or(matches)
+        });
+        Ok(found)
+    }
+
+    /// Sends one fetch to each leader. The first partition of each takes turns, because a leader fills them in order.
+    async fn fetch(&mut self) {
+        let (cluster, count) = (self.monitor.cluster(), self.cursors.len());
+        let mut by_leader: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        self.round += 1;
+        for index in (self.round..self.round + count).map(|index| index % count) {
+            self.cursors[index].turn();
+            match (!self.cursors[index].is_done()).then(|| cluster.leader_address(&self.cursors[index].tp)) {
+                Some(Ok(address)) => by_leader.entry(address).or_default().push(index),
+                Some(Err(reason)) => self.fail(index, &reason, true),
+                None => {}
+            }
+        }
+        let (bytes, mut requests, mut calls) = (ROUND_BYTES / by_leader.len().max(1), Vec::new(), Vec::new());
+        for led in by_leader.values_mut() {
+            led.truncate(if self.start == ScanStart::Live { usize::MAX } else { PARTITIONS_PER_FETCH });
+            requests.push(self.request(led, bytes));
+        }
+        for (address, request) in by_leader.keys().zip(&requests) {
+            calls.push(Box::pin(self.brokers.call_up_to(FETCH_VERSION, address, request)));
+        }
+        let responses = join_all(calls).await;
+        for (led, response) in by_leader.values().zip(responses) {
+            match response.and_then(|it| ClientError::from_code(it.error_code, None).map_or(Ok(it), Err)) {
+                Ok(response) => self.receive(led, response),
+                Err(error) => led.iter().for_each(|index| self.fail(*index, &error.to_string(), error.is_retriable())),
+            }
+        }
+        if self.fetched.is_empty() && !self.cursors.iter().all(Cursor::is_done) {
+            time::sleep(IDLE_PAUSE).await;
+        }
+    }
+
+    fn request(&self, led: &[usize], bytes: usize) -> FetchRequest {
+        let mut topics: Vec<FetchTopic> = Vec::new();
+        for Cursor { tp, next, .. } in led.iter().map(|index| &self.cursors[*index]) {
+            let partition = FetchPartition::default().with_partition(tp.partition.0).with_fetch_offset(*next);
+            let partition = partition.with_partition_max_bytes(PARTITION_BYTES);
+            match topics.last_mut().filter(|topic| *topic.topic.as_str() == *tp.topic) {
+                Some(topic) => topic.partitions.push(partition),
+                None => topics
+                    .push(FetchTopic::default().with_topic(topic_name(&tp.topic)).with_partitions(vec![partition])),
+            }
+        }
+        let request = FetchRequest::default().with_replica_id(WireBrokerId(-1)).with_session_epoch(-1);
+        request.with_max_bytes(bytes as i32).with_topics(topics)
+    }
+
+    fn receive(&mut self, led: &[usize], response: FetchResponse) {
+        let mut results = BTreeMap::new();
+        for topic in response.responses {
+            for data in topic.partitions {
+                let tp = PartitionName::new(&topic.topic, data.partition_index.into());
+                results.insert(tp, (data.error_code, data.high_watermark, data.records.unwrap_or_default()));
+            }
+        }
+        let has_room = response.throttle_time_ms == 0 && results.values().all(|(.., bytes)| bytes.is_empty());
+        for index in led.iter().copied() {
+            let Some((code, high_watermark, bytes)) = results.remove(&self.cursors[index].tp) else { continue };
+            if let Some(error) = ClientError::from_code(code, None) {
+                let has_moved = error.code() == Some(ErrorCode::OffsetOutOfRange);
+                if has_moved {
+                    self.clamp_to_log(index);
+                }
+                self.fail(index, &error.to_string(), has_moved || error.is_retriable());
+                continue;
+            }
+            let cursor = &mut self.cursors[index];
+            cursor.failing_since = None;
+            if !bytes.is_empty() {
+                self.fetched.push_back((index, bytes));
+            } else if self.start != ScanStart::Live && (has_room || high_watermark <= cursor.next) {
+                // Compaction or a truncation has removed the rest of the window.
+                cursor.next = cursor.window.end;
+            }
+        }
+    }
+
+    /// Moves a cursor into the log, after records were deleted or truncated.
+    fn clamp_to_log(&mut self, index: usize) {
+        let (cluster, cursor) = (self.monitor.cluster(), &mut self.cursors[index]);
+        if let Some((start, end)) = cluster.partition(&cursor.tp).and_then(|it| it.start.zip(it.end)) {
+            (cursor.next, cursor.floor) = (cursor.next.min(end.0).max(start.0), cursor.floor.max(start.0));
+        }
+    }
+
+    fn fail(&mut self, index: usize, reason: &str, is_retriable: bool) {
+        let cursor = &mut self.cursors[index];
+        if is_retriable && cursor.failing_since.get_or_insert_with(time::now).elapsed() < PATIENCE {
+            return;
+        }
+        if !is_retriable || self.start != ScanStart::Live {
+            cursor.finish();
+        }
+        // A user lacks the permission for all partitions of a topic alike.
+        let subject = if is_retriable { cursor.tp.to_string() } else { cursor.tp.topic.to_string() };
+        self.notice(format!("{subject} cannot be read: {reason}"));
+    }
+}
+
+fn consumer_record(tp: &PartitionName, header: &BatchHeader, record: Record) -> ConsumerRecord {
+    let Record { offset, timestamp, key, value, headers } = record;
+    let (topic, partition, leader_epoch) = (tp.topic.clone(), tp.partition, header.leader_epoch);
+    let (topic_id, timestamp_type) = (TopicId::ZERO, header.timestamp_type());
+    ConsumerRecord { topic, topic_id, partition, offset, leader_epoch, timestamp, timestamp_type, key, value, headers }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use client::PartitionIndex;
+
+    #[test]
+    fn backward_windows_cover_log_exactly_once() {
+        let tp = PartitionName::new("orders", PartitionIndex(0));
+        let (mut cursor, mut windows) =
+            (Cursor { tp, window: 990..1000, next: 990, floor: 700, failing_since: None }, Vec::new());
+        assert_eq!(cursor.remaining(), 300);
+        while !cursor.is_done() {
+            cursor.turn();
+            windows.push(cursor.window.clone());
+            cursor.next = cursor.window.end + 3;
+        }
+        assert_eq!(windows, [990..1000, 950..990, 790..950, 700..790]);
+    }
+}

@@ -1,0 +1,84 @@
+//! What the form of the Messages page asks for.
+
+use crate::{parameters::Parameters, shell, snapshot::ClusterSnapshot};
+use administration::records::{self, RecordFilter};
+use client::{Offset, PartitionIndex, PartitionName, WallMillis};
+
+/// The numbers of records that a page can show.
+pub(crate) const LIMITS: [usize; 3] = [50, 200, 1000];
+
+/// Where a search starts, and in which direction it goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ScanStart {
+    /// Backwards from the end.
+    Newest,
+    Oldest,
+    /// In each partition. A negative offset counts from the end.
+    Offset(Offset),
+    Time(WallMillis),
+    /// Forwards from the end, for ever.
+    Live,
+}
+
+/// A valid search.
+pub(crate) struct SearchQuery {
+    /// Ordered by topic and index.
+    pub(crate) partitions: Vec<PartitionName>,
+    pub(crate) start: ScanStart,
+    pub(crate) filter: Option<RecordFilter>,
+    /// The number of records to show.
+    pub(crate) limit: usize,
+}
+
+impl SearchQuery {
+    /// Reads the form. Without a topic, the search covers all but the internal ones.
+    pub(crate) fn parse(given: &Parameters, cluster: &ClusterSnapshot) -> Result<Self, String> {
+        let (topic, index) = (given.text("topic").trim(), given.number::<i32>("partition")?.map(PartitionIndex));
+        let count = if topic.is_empty() { 0 } else { cluster.topic(topic)?.partitions.len() };
+        let partitions: Vec<PartitionName> = cluster
+            .partitions()
+            .filter(|(name, status, _)| if topic.is_empty() { !status.is_internal } else { ***name == *topic })
+            .map(|(name, _, it)| PartitionName { topic: name.clone(), partition: it.description.partition })
+            .filter(|tp| index.is_none_or(|index| index == tp.partition))
+            .collect();
+        if let Some(index) = index.filter(|_| count > 0 && partitions.is_empty()) {
+            return Err(format!("{topic} has no partition {index}: write a number from 0 to {}", count - 1));
+        }
+        let start = match given.text("from") {
+            "" | "newest" => ScanStart::Newest,
+            "oldest" => ScanStart::Oldest,
+            "live" => ScanStart::Live,
+            "offset" => ScanStart::Offset(Offset(given.number("offset")?.ok_or("write the offset to start at")?)),
+            "time" => ScanStart::Time(records::start_time(given.text("time").trim())?),
+            other => return Err(format!("invalid start '{other}': write newest, oldest, offset, time or live")),
+        };
+        let filter = given
+            .has("text")
+            .then(|| RecordFilter::new(given.text("text"), given.has("regex"), given.has("ignore-case")));
+        let limit = given.number("limit")?.unwrap_or(LIMITS[0]).clamp(1, LIMITS[LIMITS.len() - 1]);
+        Ok(Self { partitions, start, filter: filter.transpose()?, limit })
+    }
+
+    /// Returns the command that prints the same records, from oldest to newest.
+    pub(crate) fn command(&self, given: &Parameters, connection: &[String]) -> String {
+        let mut options: Vec<String> = given
+            .has("partition")
+            .then(|| format!("--partition={}", given.text("partition").trim()))
+            .into_iter()
+            .collect();
+        options.extend(match self.start {
+            ScanStart::Newest if self.filter.is_none() => Some(format!("--from-offset=-{}", self.limit)),
+            ScanStart::Newest | ScanStart::Oldest => Some("--from-beginning".to_owned()),
+            ScanStart::Offset(offset) => Some(format!("--from-offset={offset}")),
+            ScanStart::Time(_) => Some(format!("--from-time={}", given.text("time").trim())),
+            ScanStart::Live => None,
+        });
+        options.extend((self.start != ScanStart::Live).then(|| "--exit".to_owned()));
+        if self.filter.is_some() {
+            options.extend(["--grep".to_owned(), given.text("text").to_owned()]);
+            options.extend(["regex", "ignore-case"].into_iter().filter(|it| given.has(it)).map(|it| format!("--{it}")));
+        }
+        let topic = Some(given.text("topic").trim()).filter(|topic| !topic.is_empty()).unwrap_or("TOPIC");
+        shell::command("consume", topic, &options.iter().map(String::as_str).collect::<Vec<_>>(), connection)
+    }
+}

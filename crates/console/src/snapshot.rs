@@ -1,0 +1,266 @@
+//! Pure. What the console knows of a cluster at one moment. Times are milliseconds since the Unix epoch.
+
+use crate::LocalObservation;
+use administration::{
+    consumer_groups::PartitionLag,
+    health::{NodeState, Problem, is_under_replicated, leaderless},
+};
+use client::{
+    BrokerId, Offset, PartitionName, TopicId,
+    admin::{GroupDescription, PartitionDescription},
+};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// The nodes and the topics.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ClusterSnapshot {
+    /// When the sample began; 0 before the first one.
+    pub(crate) at: i64,
+    /// When a broker last described the topics; 0 if none has. It differs from `at` while the cluster is unreachable.
+    pub(crate) described_at: i64,
+    pub(crate) cluster_id: Option<String>,
+    pub(crate) problems: Vec<Problem>,
+    pub(crate) nodes: BTreeMap<i32, NodeStatus>,
+    pub(crate) active_controller: Option<i32>,
+    pub(crate) topics: Arc<BTreeMap<Arc<str>, TopicStatus>>,
+    /// Why the sizes of the logs are unknown.
+    pub(crate) size_error: Option<String>,
+    pub(crate) local: Option<LocalObservation>,
+}
+
+/// A broker, a controller, or both.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeStatus {
+    pub(crate) id: i32,
+    /// The address that it advertises, or did before it failed.
+    pub(crate) address: Option<String>,
+    pub(crate) rack: Option<String>,
+    pub(crate) is_broker: bool,
+    pub(crate) is_voter: bool,
+    pub(crate) condition: NodeCondition,
+    /// Whether the broker is missing from the metadata.
+    pub(crate) is_fenced: bool,
+    /// The number of partitions that it leads, and of its replicas.
+    pub(crate) leaders: usize,
+    pub(crate) replicas: usize,
+    pub(crate) bytes: Option<u64>,
+}
+
+/// Whether a node works.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum NodeCondition {
+    #[default]
+    Running,
+    /// A local node has this fault.
+    Faulty(NodeState),
+    /// A local node runs, but is fenced.
+    Starting,
+    /// A node that is not local is fenced, or does not follow the active controller.
+    Missing,
+    /// The broker is in the metadata, but does not respond to the console.
+    Unreachable,
+}
+
+/// A topic, with the sums of its partitions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TopicStatus {
+    pub(crate) topic_id: TopicId,
+    pub(crate) is_internal: bool,
+    /// `None` if the user may not read the topic's configuration.
+    pub(crate) min_isr: Option<usize>,
+    /// In the order of their indexes.
+    pub(crate) partitions: Vec<PartitionStatus>,
+    /// The number of offsets, which include those of transaction markers and compacted records.
+    pub(crate) records: Option<i64>,
+    /// The size of the leaders' logs.
+    pub(crate) bytes: Option<u64>,
+    pub(crate) rate: f64,
+    /// That of its worst partition.
+    pub(crate) state: PartitionState,
+}
+
+/// A partition. While its leader does not respond, the offsets are the last known ones.
+#[derive(Clone, Debug)]
+pub(crate) struct PartitionStatus {
+    pub(crate) description: PartitionDescription,
+    pub(crate) start: Option<Offset>,
+    /// The high watermark.
+    pub(crate) end: Option<Offset>,
+    /// The size of each replica's log, in bytes.
+    pub(crate) sizes: BTreeMap<BrokerId, u64>,
+    /// Records per second, averaged over a few seconds.
+    pub(crate) rate: f64,
+}
+
+/// The health of a partition. The worse one sorts last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PartitionState {
+    #[default]
+    InSync,
+    UnderReplicated,
+    BelowMinIsr,
+    Offline,
+}
+
+/// The consumer groups.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GroupsSnapshot {
+    /// When the sample began; 0 before the first one.
+    pub(crate) at: i64,
+    pub(crate) groups: Arc<BTreeMap<String, GroupStatus>>,
+    /// Why the groups could not be listed. They are then those of the last successful sample.
+    pub(crate) error: Option<String>,
+}
+
+/// A consumer group.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GroupStatus {
+    /// The last known description.
+    pub(crate) description: Option<GroupDescription>,
+    pub(crate) partitions: Vec<PartitionLag>,
+    /// The sum over the partitions whose lag is known.
+    pub(crate) lag: Option<i64>,
+    /// Why the group could not be described.
+    pub(crate) error: Option<String>,
+}
+
+/// What holds the consumers back. It takes longer to find out than the lag.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BacklogSnapshot {
+    /// The age of the first unread record, for the groups that lag most or that the user looks at.
+    pub(crate) ages: BTreeMap<String, BTreeMap<PartitionName, Duration>>,
+    /// For each partition with an open transaction, a line about it.
+    pub(crate) transactions: Vec<(PartitionName, String)>,
+}
+
+impl NodeCondition {
+    /// Returns the words that follow "is".
+    pub(crate) fn words(self) -> &'static str {
+        match self {
+            Self::Running | Self::Faulty(NodeState::Running) => "running",
+            Self::Faulty(NodeState::Down) => "down",
+            Self::Faulty(NodeState::Paused) => "paused",
+            Self::Faulty(NodeState::Isolated) => "isolated",
+            Self::Faulty(NodeState::CutFromClients) => "cut off from clients",
+            Self::Starting => "fenced",
+            Self::Missing => "down or fenced",
+            Self::Unreachable => "unreachable",
+        }
+    }
+}
+
+impl NodeStatus {
+    /// Returns `broker 1` or `controller 101`.
+    pub(crate) fn name(&self) -> String {
+        format!("{} {}", if self.is_broker { "broker" } else { "controller" }, self.id)
+    }
+
+    /// Returns whether the node votes and replicates, as far as is known.
+    pub(crate) fn takes_part(&self) -> bool {
+        use NodeCondition::{Faulty, Running, Starting, Unreachable};
+        matches!(self.condition, Running | Starting | Unreachable | Faulty(NodeState::CutFromClients))
+    }
+}
+
+impl PartitionStatus {
+    /// Returns the health, given the `min.insync.replicas` of the topic.
+    pub(crate) fn state(&self, min_isr: Option<usize>) -> PartitionState {
+        let partition = &self.description;
+        match partition.leader {
+            None => PartitionState::Offline,
+            Some(_) if !is_under_replicated(partition) => PartitionState::InSync,
+            Some(_) if min_isr.is_some_and(|needed| partition.isr.len() < needed) => PartitionState::BelowMinIsr,
+            Some(_) => PartitionState::UnderReplicated,
+        }
+    }
+
+    /// Returns the size of the leader's log.
+    pub(crate) fn bytes(&self) -> Option<u64> {
+        self.sizes.get(&self.description.leader?).copied()
+    }
+
+    pub(crate) fn records(&self) -> Option<i64> {
+        Some((self.end?.0 - self.start?.0).max(0))
+    }
+}
+
+impl TopicStatus {
+    /// Computes the sums from the partitions.
+    pub(crate) fn sum_up(&mut self) {
+        let partitions = self.partitions.iter();
+        self.records = partitions.clone().filter_map(PartitionStatus::records).reduce(i64::saturating_add);
+        self.bytes = partitions.clone().filter_map(PartitionStatus::bytes).reduce(u64::saturating_add);
+        self.rate = partitions.clone().map(|partition| partition.rate).sum();
+        self.state = partitions.map(|partition| partition.state(self.min_isr)).max().unwrap_or_default();
+    }
+
+    pub(crate) fn replication_factor(&self) -> usize {
+        self.partitions.first().map_or(0, |partition| partition.description.replicas.len())
+    }
+}
+
+impl ClusterSnapshot {
+    /// Returns whether the topics are current.
+    pub(crate) fn is_reachable(&self) -> bool {
+        self.at > 0 && self.described_at == self.at
+    }
+
+    /// Returns a topic, or why it is not known.
+    pub(crate) fn topic(&self, name: &str) -> Result<&TopicStatus, String> {
+        self.topics.get(name).ok_or_else(|| match self.is_reachable() {
+            true => format!("the topic '{name}' does not exist, or this user may not describe it"),
+            false => format!("the topic '{name}' is unknown, because no broker responds"),
+        })
+    }
+
+    pub(crate) fn partition(&self, tp: &PartitionName) -> Option<&PartitionStatus> {
+        self.topics.get(&tp.topic)?.partitions.get(usize::try_from(tp.partition.0).ok()?)
+    }
+
+    /// Returns every partition, with the name of its topic and that topic.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (&Arc<str>, &TopicStatus, &PartitionStatus)> {
+        self.topics.iter().flat_map(|(name, topic)| topic.partitions.iter().map(move |it| (name, topic, it)))
+    }
+
+    /// Returns the address of a broker that is expected to respond, or why it is not.
+    pub(crate) fn address_of(&self, broker: BrokerId) -> Result<&str, String> {
+        let node = self.nodes.get(&broker.0).ok_or_else(|| format!("broker {broker} is unknown"))?;
+        let responds = matches!(node.condition, NodeCondition::Running | NodeCondition::Faulty(NodeState::Isolated));
+        node.address
+            .as_deref()
+            .filter(|_| responds)
+            .ok_or_else(|| format!("broker {broker} is {}", node.condition.words()))
+    }
+
+    /// Returns the address of a partition's leader, or why it has none that responds.
+    pub(crate) fn leader_address(&self, tp: &PartitionName) -> Result<&str, String> {
+        let partition = self.partition(tp).ok_or("the partition does not exist")?;
+        self.address_of(partition.description.leader.ok_or("the partition has no leader")?)
+    }
+
+    /// Explains why a partition has no leader, or why each replica that is not in sync is not.
+    pub(crate) fn reason(&self, topic: &str, partition: &PartitionStatus) -> String {
+        let described = &partition.description;
+        let of_replica = |id: &BrokerId| {
+            let condition = self.nodes.get(&id.0).map_or(NodeCondition::Missing, |node| node.condition);
+            let behind = partition.bytes().zip(partition.sizes.get(id)).map(|(all, own)| all.saturating_sub(*own));
+            match (condition, behind) {
+                (NodeCondition::Running, _) if described.offline_replicas.contains(id) => {
+                    format!("the log directory on broker {id} is offline")
+                }
+                (NodeCondition::Running, _) if described.leader.is_none() => format!("broker {id} is running"),
+                (NodeCondition::Running, Some(bytes @ 1..)) => {
+                    format!("broker {id} is running, but its log is {bytes} bytes shorter than the leader's")
+                }
+                (NodeCondition::Running, _) => format!("broker {id} is running, but has not caught up with the leader"),
+                (condition, _) => format!("broker {id} is {}", condition.words()),
+            }
+        };
+        let missing = described.replicas.iter().filter(|id| described.leader.is_none() || !described.isr.contains(id));
+        let reasons: Vec<String> = missing.map(of_replica).chain(leaderless::advise(topic, described)).collect();
+        reasons.join("; ")
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod fixture;

@@ -1,0 +1,108 @@
+//! Pure. What would happen if some nodes failed now, in addition to those that already have.
+
+use crate::snapshot::ClusterSnapshot;
+use client::{BrokerId, PartitionName};
+use std::collections::BTreeSet;
+
+/// What a failure does to a partition. The worse one sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PartitionEffect {
+    /// No in-sync replica is left to lead it.
+    Offline,
+    /// It accepts no writes with `acks=all`.
+    BelowMinIsr,
+    /// Another in-sync replica takes over.
+    NewLeader,
+    /// It keeps its leader, and enough in-sync replicas.
+    SmallerIsr,
+}
+
+/// A partition that has an in-sync replica on a node that fails.
+#[derive(Debug)]
+pub(crate) struct AffectedPartition {
+    pub(crate) effect: PartitionEffect,
+    pub(crate) is_internal: bool,
+    pub(crate) tp: PartitionName,
+    pub(crate) loses_leader: bool,
+    /// The in-sync replicas that are left.
+    pub(crate) isr: Vec<BrokerId>,
+    pub(crate) min_isr: Option<usize>,
+}
+
+/// The consequences of a failure.
+#[derive(Debug)]
+pub(crate) struct FailureImpact {
+    /// The worst first.
+    pub(crate) partitions: Vec<AffectedPartition>,
+    /// The number of voters, which is 0 if the user may not describe the quorum, and of those that would be left.
+    pub(crate) voters: usize,
+    pub(crate) voters_left: usize,
+    pub(crate) loses_active_controller: bool,
+}
+
+impl FailureImpact {
+    pub(crate) fn of(cluster: &ClusterSnapshot, failing: &BTreeSet<i32>) -> Self {
+        let survives = |id: i32| !failing.contains(&id) && cluster.nodes.get(&id).is_some_and(|it| it.takes_part());
+        let voters: Vec<i32> = cluster.nodes.values().filter(|node| node.is_voter).map(|node| node.id).collect();
+        let mut impact = Self {
+            partitions: Vec::new(),
+            voters: voters.len(),
+            voters_left: voters.into_iter().filter(|id| survives(*id)).count(),
+            loses_active_controller: cluster.active_controller.is_some_and(|id| failing.contains(&id)),
+        };
+        for (name, topic, partition) in cluster.partitions() {
+            let described = &partition.description;
+            if described.leader.is_none() || !described.isr.iter().any(|id| failing.contains(&id.0)) {
+                continue;
+            }
+            let isr: Vec<BrokerId> = described.isr.iter().copied().filter(|id| survives(id.0)).collect();
+            let loses_leader = described.leader.is_some_and(|id| !survives(id.0));
+            let needed = topic.min_isr.unwrap_or(1).min(described.replicas.len());
+            // Without a controller, no leader is elected and no ISR shrinks, so the high watermark stands still.
+            let effect = match (isr.len(), loses_leader, impact.loses_quorum()) {
+                (0, ..) | (_, true, true) => PartitionEffect::Offline,
+                (left, _, loses_quorum) if left < needed || loses_quorum => PartitionEffect::BelowMinIsr,
+                (_, true, _) => PartitionEffect::NewLeader,
+                (_, false, _) => PartitionEffect::SmallerIsr,
+            };
+            let tp = PartitionName { topic: name.clone(), partition: described.partition };
+            let (is_internal, min_isr) = (topic.is_internal, topic.min_isr);
+            impact.partitions.push(AffectedPartition { effect, is_internal, tp, loses_leader, isr, min_isr });
+        }
+        impact.partitions.sort_by_key(|partition| (partition.effect, partition.is_internal));
+        impact
+    }
+
+    /// Returns whether it is known that the voters would have no majority.
+    pub(crate) fn loses_quorum(&self) -> bool {
+        self.voters > 0 && 2 * self.voters_left <= self.voters
+    }
+
+    pub(crate) fn count(&self, effect: PartitionEffect) -> usize {
+        self.partitions.iter().filter(|partition| partition.effect == effect).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PartitionEffect::*, *};
+    use crate::snapshot::fixture::{cluster, with_down};
+
+    fn effects(impact: &FailureImpact) -> Vec<(i32, PartitionEffect)> {
+        impact.partitions.iter().map(|partition| (partition.tp.partition.0, partition.effect)).collect()
+    }
+
+    #[test]
+    fn effect_depends_on_leader_and_remaining_isr() {
+        let impact = FailureImpact::of(&cluster(1, &[&[2, 1, 3], &[1, 2, 3], &[2, 1], &[1], &[2, 3]]), &[1].into());
+        assert_eq!(effects(&impact), [(3, Offline), (2, BelowMinIsr), (1, NewLeader), (0, SmallerIsr)]);
+        assert!(impact.loses_active_controller && !impact.loses_quorum());
+    }
+
+    #[test]
+    fn no_leader_is_elected_when_second_voter_fails() {
+        let impact = FailureImpact::of(&with_down(cluster(1, &[&[1, 2], &[2, 1]]), 3), &[1].into());
+        assert!(impact.loses_quorum());
+        assert_eq!(effects(&impact), [(0, Offline), (1, BelowMinIsr)]);
+    }
+}

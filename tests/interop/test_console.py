@@ -1,0 +1,469 @@
+"""The console, in Chromium: every page and action, against gregor and Apache Kafka. docs/console.md describes it."""
+
+import base64
+import http.client
+import json
+import re
+import shutil
+import subprocess
+import urllib.parse
+from pathlib import Path
+
+import confluent_kafka as kafka
+import pytest
+from confluent_kafka.admin import AdminClient, NewTopic
+from playwright.sync_api import expect, sync_playwright
+
+from browser import Console
+from processes import run
+
+pytestmark = pytest.mark.console
+HERE = Path(__file__).resolve().parent
+#: Each would run a script, or end an attribute, a URL, an event or a shell word, if it were not escaped.
+HOSTILE = "\"'><img src=x onerror=alert(1)></script><script>alert(2)</script>&name=x#/../$(id)`id`"
+HOSTILE_RACK = "<img/src=x/onerror=alert(3)>"
+
+
+@pytest.fixture
+def visit(require):
+    """`visit(url)` opens a console. No script may fail in it, and none of the cluster's may run."""
+    require("chromium")
+    consoles = []
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
+
+        def visit(url):
+            consoles.append(Console(browser, url))
+            return consoles[-1]
+
+        yield visit
+        browser.close()
+    assert [error for console in consoles for error in console.errors] == []
+
+
+class Local:
+    """A cluster of `gregor cluster start`. Calling it runs a command of gregor on it."""
+
+    def __init__(self, gregor, *options):
+        self.gregor = gregor
+        described = json.loads(self("cluster", "start", "--free-ports", "-o", "json", *options))
+        self.url, self.bootstrap = described["console"], described["bootstrap_servers"]
+        self.directory = Path(described["directory"])
+
+    def __call__(self, *arguments, **options):
+        return run(self.gregor, *arguments, **options)
+
+
+@pytest.fixture
+def start(gregor, work, monkeypatch):
+    """`start(*options)` returns a running `Local` cluster."""
+    monkeypatch.chdir(work)
+    return lambda *options: Local(gregor, *options)
+
+
+@pytest.fixture
+def serve(gregor, work):
+    """`serve(*options)` starts `gregor console`, and returns its address."""
+
+    def serve(*options):
+        command = [gregor, "console", "--port", "0", *options]
+        return subprocess.Popen(command, cwd=work, stdout=subprocess.PIPE, text=True).stdout.readline().split()[1]
+
+    return serve
+
+
+def produce(bootstrap, topic, records, **config):
+    """Produces records, each of which is a dictionary with the arguments of `produce`."""
+    producer = kafka.Producer({"bootstrap.servers": bootstrap, "message.max.bytes": 4 << 20, **config})
+    errors = []
+    for record in records:
+        producer.produce(topic, on_delivery=lambda error, _: errors.append(error), **record)
+    assert producer.flush(60) == 0 and not any(errors), errors
+
+
+def orders(count, partitions=3):
+    value = lambda number: json.dumps({"order": f"A-{number}", "item": "lamp", "cents": 100 + number % 900})
+    record = lambda n: {"key": f"customer-{n % 7}", "value": value(n), "timestamp": 1_700_000_000_000 + 1000 * n}
+    return [record(number) | {"partition": number % partitions} for number in range(count)]
+
+
+def commit(bootstrap, offsets):
+    """Gives each group an offset in partition 0 of `orders`."""
+    admin, groups = AdminClient({"bootstrap.servers": bootstrap}), list(offsets.items())
+    for first in range(0, len(groups), 100):
+        futures = []
+        for group, offset in groups[first : first + 100]:
+            request = kafka.ConsumerGroupTopicPartitions(group, [kafka.TopicPartition("orders", 0, offset)])
+            futures += admin.alter_consumer_group_offsets([request]).values()
+        assert not any(future.result().topic_partitions[0].error for future in futures)
+
+
+def request(url, method, path, **headers):
+    connection = http.client.HTTPConnection(urllib.parse.urlsplit(url).netloc, timeout=30)
+    connection.request(method, path, headers=headers)
+    return connection.getresponse()
+
+
+def drive_topics(console, bootstrap):
+    """Creates `orders`, and uses each action and each kind of search on it."""
+    console.section("Topics")
+    expect(console.main).to_contain_text("There are no topics")
+    console.audit("topics-empty")
+    console.button("Create topic")
+    console.fill(name=HOSTILE)
+    expect(console.dialog).to_contain_text("Invalid topic name")
+    console.fill(name="orders", partitions=2, configs="max.message.bytes=2000000\nretention.ms=-1")
+    expect(console.dialog.locator(".command")).to_be_visible()
+    console.audit("create-topic")
+    console.confirm("gregor topic create orders -p 2", "Created the topic orders")
+    console.button("Add partitions")
+    console.confirm("gregor topic alter orders --partitions 3", "orders now has 3 partitions")
+    expect(console.row("In sync")).to_have_count(3)
+    produce(bootstrap, "orders", orders(3000), **{"compression.type": "lz4"})
+    expect(console.row("1,000")).to_have_count(3)
+
+    console.link("Configuration")
+    console.button("Edit", console.row("segment.ms"))
+    console.fill(value=HOSTILE)
+    console.dialog.locator("[type=submit]").click()
+    expect(console.dialog).to_contain_text("INVALID_CONFIG")
+    console.fill(value=7_200_000)
+    console.confirm("gregor config set segment.ms=7200000 --topic=orders", "Changed segment.ms")
+    expect(console.row("segment.ms")).to_contain_text("7200000")
+    console.audit("configuration")
+
+    console.link("Messages")
+    expect(console.records).to_have_count(50)
+    expect(console.records.first).to_contain_text("A-2999")
+    expect(console.records.last).to_contain_text("A-2950")
+    console.link("Show up to 200")
+    expect(console.records).to_have_count(200)
+    for fields, first in [
+        ({"from": "oldest"}, '"A-0"'),
+        ({"from": "time", "time": "2023-11-14T22:30:00"}, '"A-1000"'),
+        ({"from": "offset", "offset": 10, "partition": 1}, '"A-31"'),
+        ({"from": "newest", "partition": "", "text": '"a-1\\d"', "regex": True, "ignore_case": True}, '"A-19"'),
+    ]:
+        console.search(**fields)
+        expect(console.records.first).to_contain_text(first)
+    expect(console.records).to_have_count(10)
+
+
+def drive_groups(console, bootstrap, group):
+    """Shows a group with a member and without, and resets its offsets."""
+    commit(bootstrap, {group: 400, "idle": 990})
+    config = {"bootstrap.servers": bootstrap, "group.id": group, "client.id": HOSTILE, "enable.auto.commit": False}
+    member = kafka.Consumer(config)
+    member.subscribe(["orders"])
+    assert member.poll(60).offset() == 400
+    console.section("Groups")
+    expect(console.row("600")).to_contain_text("Stable")
+    expect(console.row("600")).to_contain_text("days")
+    console.audit("groups")
+    console.link(group)
+    expect(console.row("orders: 0, 1, 2")).to_contain_text(HOSTILE)
+    console.audit("group")
+    console.button("Reset offsets")
+    expect(console.dialog).to_contain_text("The group has members")
+    member.close()
+    console.fill(to="shift", shift=-150)
+    expect(console.dialog.get_by_role("row").filter(has_text="orders-0")).to_contain_text("repeats 150")
+    console.audit("reset-offsets")
+    console.confirm("--all-topics --shift-by=-150 --execute", "Reset the offsets in 1 partition")
+    expect(console.row("orders-0")).to_contain_text("750")
+
+
+def drive_removal(console):
+    console.open("/topic?name=orders")
+    console.button("Delete")
+    console.button("Cancel", console.dialog)
+    console.button("Empty")
+    console.confirm("gregor topic delete-records", "Deleted all records of orders")
+    expect(console.page.locator(".tile").filter(has_text="by their offsets").locator("b")).to_have_text("0")
+    console.button("Delete")
+    console.confirm("gregor topic delete orders", "Deleted the topic orders")
+    expect(console.main).to_contain_text("There are no topics")
+
+
+def test_console_drives_every_page_and_action_with_hostile_names(start, visit, work):
+    cluster = start("--racks", f"a,b,{HOSTILE_RACK}")
+    console = visit(cluster.url)
+    expect(console.main).to_contain_text(f"Rack {HOSTILE_RACK}")
+    drive_topics(console, cluster.bootstrap)
+    lines = console.download("Export as JSON lines", work).read_text().splitlines()
+    grep = ["consume", "orders", "--from-beginning", "--exit", "-o", "json", "--regex", "-i", "--grep", '"a-1\\d"']
+    assert len(lines) == 10 and sorted(lines) == sorted(cluster(*grep).splitlines())
+    console.fill(text="(")
+    console.button("Show")
+    expect(console.main).to_contain_text("unclosed group")
+
+    console.search(**{"from": "live", "text": "", "regex": False})
+    expect(console.main).to_contain_text("Live: 0 new records")
+    console.button("Produce")
+    console.fill(key=HOSTILE, value=json.dumps({HOSTILE: "\n\ndata: x"}), headers=f"<img src>={HOSTILE}", partition=2)
+    expect(console.dialog.locator(".command")).to_contain_text("--partition=2")
+    shown = console.dialog.locator(".command code").text_content()
+    console.confirm("gregor produce orders", "Produced a record to orders-2 at offset 1000")
+    run("bash", "-c", shown.replace("| gregor", f"| {cluster.gregor}"))
+    expect(console.records).to_have_count(2)
+    assert len(set(console.records.locator(".value").all_text_contents())) == 1
+    console.button("Stop")
+    expect(console.main).to_contain_text("Stopped: 2 new records")
+    console.records.first.click()
+    expect(console.row("<img src>")).to_contain_text(HOSTILE)
+    console.audit("messages")
+
+    drive_groups(console, cluster.bootstrap, HOSTILE)
+    transactional = kafka.Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": HOSTILE})
+    transactional.init_transactions(60)
+    transactional.begin_transaction()
+    transactional.produce("orders", "open", partition=0)
+    transactional.flush()
+    expect(console.main).to_contain_text(f"consumers wait at offset 1000 for transactional id {HOSTILE}")
+    transactional.abort_transaction()
+    console.section("Timeline")
+    expect(console.main.get_by_role("region", name="Events")).to_contain_text(HOSTILE)
+    console.section("Overview")
+    console.main.locator(".rack").filter(has_text=HOSTILE_RACK).get_by_text("What if this rack fails?").click()
+    expect(console.main).to_contain_text("The quorum would survive, with 2 of 3 voters")
+    expect(console.row("orders-").filter(has_text="New leader")).to_have_count(1)
+    console.audit("what-if")
+    drive_removal(console)
+    console.open("/topic?name=" + urllib.parse.quote(HOSTILE))
+    expect(console.main).to_contain_text("does not exist")
+    console.audit("unknown-topic")
+
+
+def test_console_shows_failover_and_saves_it_as_scenario(start, visit, work):
+    cluster = start("--racks", "a,b,c", "--faults")
+    console = visit(cluster.url)
+    console.main.get_by_role("switch", name="Sample traffic").click()
+    figure = lambda name: console.page.locator(".figures div").filter(has_text=name).locator("dd")
+    expect(figure("Read back")).to_have_text(re.compile(r"\d{3}"))
+    watcher = visit(cluster.url + "/topic?name=sample-orders")
+    first = watcher.main.get_by_role("row").nth(1)
+    leader = first.locator(".leader").inner_text().split()[0]
+    for tab in console, watcher:
+        tab.page.evaluate("window.isSameDocument = true")
+
+    console.button("Kill", console.node(leader))
+    expect(console.dialog).to_contain_text("would get another leader")
+    console.audit("kill")
+    console.confirm(f"gregor cluster kill {leader}", f"Killed broker {leader}")
+    expect(first.locator(".leader")).to_have_text(re.compile(f"^[^{leader}]"))
+    expect(first).to_contain_text(f"Broker {leader} is down")
+    expect(console.node(leader)).to_contain_text("Down")
+    assert all(tab.page.evaluate("window.isSameDocument") for tab in (console, watcher))
+    console.audit("overview")
+    watcher.audit("topic")
+    console.button("Start", console.node(leader))
+    expect(first).to_contain_text("In sync")
+
+    watcher.link("Timeline")
+    events = watcher.main.get_by_role("region", name="Events")
+    expect(events).to_contain_text(f"fault ends: broker {leader} killed")
+    expect(events).to_contain_text(re.compile(f"sample-orders-0: broker [^{leader}] leads, leader epoch 1"))
+    watcher.audit("timeline")
+    for name in "Zoom in", "Earlier", "Zoom out", "Ten minutes", "Follow":
+        watcher.button(name)
+    watcher.button("Save as scenario")
+    expect(watcher.dialog).to_contain_text('node = "leader of sample-orders-0"')
+    watcher.audit("scenario")
+    scenario = watcher.download("Download incident.toml", work)
+    assert re.search(r"leader.changes\W+[1-9]", cluster("sim", "run", scenario, timeout=300))
+    watcher.button("Close", watcher.dialog)
+
+    for fault, state in ("Pause", "Paused"), ("Isolate", "Isolated"), ("Restart", "Started"):
+        console.button(fault, console.node(leader))
+        console.confirm(f"gregor cluster {fault.lower()} {leader}", f"{state} broker {leader}")
+        if fault != "Restart":
+            expect(console.node(leader)).to_contain_text(state)
+            console.button("Heal")
+            expect(console.toast).to_contain_text("all replicas are in sync")
+        expect(console.page.locator(".health")).to_have_text("Healthy")
+    console.main.get_by_role("switch", name="Sample traffic").click()
+    expect(console.toast).to_contain_text("Stopped the sample traffic")
+    expect(figure("Lost")).to_have_text("0")
+    expect(figure("Duplicated")).to_have_text("0")
+    assert re.findall(r'fault = "(\w+)"', request(cluster.url, "GET", "/scenario/file").read().decode()) == [
+        "kill", "pause", "isolate", "restart",
+    ]  # fmt: skip
+
+
+def test_console_answers_first_questions_within_four_clicks(start, visit):
+    cluster = start()
+    for topic in "orders", "payments":
+        cluster("topic", "create", topic, "-p", 3, "--config", "retention.ms=-1")
+    produce(cluster.bootstrap, "orders", orders(3000))
+    commit(cluster.bootstrap, {"audit": 900, "shipping": 100, "billing": 500})
+    cluster("cluster", "kill", 2)
+    console = visit(cluster.url)
+
+    # Which group lags most? No click.
+    lagging = console.main.get_by_role("group", name="Groups with the most lag").get_by_role("row").nth(1)
+    expect(lagging).to_contain_text(re.compile("shipping.*900"))
+    # Why is this partition under-replicated? No click for the first ones, and two for any other.
+    expect(console.main.get_by_role("listitem").filter(has_text="Under-replicated").first).to_contain_text("2 is down")
+    console.section("Topics")
+    console.link("payments")
+    expect(console.main.get_by_role("row").nth(3)).to_contain_text("Broker 2 is down")
+    # Where is the record with this order number? One click.
+    console.open("/")
+    console.page.get_by_role("searchbox", name="Find a record in any topic").click()
+    console.page.keyboard.type("A-1042\n")
+    expect(console.records).to_have_count(1)
+    expect(console.records).to_contain_text(re.compile(r"orders-1\s*347"))
+
+
+def test_console_lists_5000_topics_and_2000_groups(start, visit):
+    cluster = start("-n", 1)
+    console = visit(cluster.url)
+    console.section("Groups")
+    expect(console.main).to_contain_text("There are no groups")
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
+    names = ["orders", *(f"topic-{number:04}" for number in range(1, 5000))]
+    for first in range(0, len(names), 250):
+        created = admin.create_topics([NewTopic(name, 1, 1) for name in names[first : first + 250]], request_timeout=120)
+        [future.result() for future in created.values()]
+    produce(cluster.bootstrap, "orders", orders(2000, partitions=1))
+    commit(cluster.bootstrap, {f"group-{number:04}": 1999 - number for number in range(2000)})
+
+    expect(console.main).to_contain_text("2,000 consumer groups")
+    expect(console.main.get_by_role("row").nth(1)).to_contain_text("group-1999")
+    console.fill(filter="group-0042")
+    expect(console.main.get_by_role("row")).to_have_count(2)
+    console.section("Topics")
+    expect(console.main).to_contain_text("1 to 100 of 5,000")
+    console.link("Next")
+    expect(console.main.get_by_role("row").nth(1)).to_contain_text("topic-0100")
+    console.audit("topics")
+    console.main.get_by_role("searchbox").press_sequentially("c-499")
+    expect(console.main).to_contain_text("10 of 5,000 topics")
+    expect(console.main.get_by_role("searchbox")).to_be_focused()
+    console.section("Timeline")
+    expect(console.main.get_by_role("combobox")).not_to_have_value("")
+
+
+def test_console_shows_empty_large_binary_and_corrupt_records(start, visit, work):
+    cluster = start("-n", 1)
+    cluster("topic", "create", "blobs", "-p", 1, "--config", "max.message.bytes=2000000")
+    large, binary = b"x" * ((1 << 20) - 6) + b"needle", bytes(range(256))
+    for value in b"", None, b"soon corrupt", large, binary:
+        produce(cluster.bootstrap, "blobs", [{"value": value}])
+    console = visit(cluster.url + "/messages?topic=blobs&from=oldest")
+    expect(console.records.locator(".value")).to_contain_text(["empty", "null", "soon corrupt", "xxx", "00 01 02"])
+    exported = console.download("Export as JSON lines", work).read_text().split("\n")
+    assert base64.b64decode(json.loads(exported[4])["value_base64"]) == binary
+
+    [segment] = cluster.directory.glob("node-1/data/blobs-0/*.log")
+    with segment.open("r+b") as file:
+        file.seek(segment.read_bytes().index(b"soon corrupt"))
+        file.write(b"S")
+    console.search()
+    expect(console.main).to_contain_text("blobs-0: the batch with offsets 2 to 2 cannot be decoded")
+    expect(console.records).to_have_count(4)
+    console.records.first.click()
+    expect(console.records.first).to_contain_text("empty, 0 bytes")
+    console.records.last.click()
+    expect(console.records.last.locator("pre:visible")).to_contain_text("00000040  40 41 42")
+    console.audit("records")
+    console.search(text="needle")
+    expect(console.records.locator("mark")).to_have_text(["needle"])
+    console.records.first.click()
+    expect(console.records.locator("pre:visible")).to_contain_text("xneedle")
+    console.button("Hex")
+    expect(console.records.locator("pre:visible")).to_contain_text("And 983,040 more bytes")
+    assert console.download("Download", work).read_bytes() == large
+
+
+def test_console_says_why_cluster_is_unreachable_and_recovers(start, serve, visit):
+    cluster = start("-n", 1)
+    cluster("topic", "create", "orders")
+    # In another directory, the console does not know that the cluster is a local one.
+    cluster("cluster", "stop")
+    moved = cluster.directory.rename(cluster.directory.with_name("elsewhere"))
+    console = visit(serve("-b", cluster.bootstrap))
+    for section in "Topics", "Messages", "Groups", "Timeline", "Overview":
+        console.section(section)
+        expect(console.main).to_contain_text(f"Cannot connect to {cluster.bootstrap}: connection refused")
+    console.audit("unreachable")
+    console.section("Topics")
+    cluster("cluster", "--dir", moved, "start")
+    expect(console.row("orders")).to_contain_text("In sync")
+    cluster("cluster", "--dir", moved, "kill", 1)
+    expect(console.main).to_contain_text("This page shows it as of")
+    expect(console.row("orders")).to_be_visible()
+
+
+def test_console_refuses_other_sites_and_changes_when_read_only(start, serve, visit):
+    cluster = start("-n", 1)
+    cluster("topic", "create", "orders")
+    delete = "/actions/delete-topic?topic=orders"
+    assert request(cluster.url, "GET", "/", Host="attacker.example").status == 403
+    assert request(cluster.url, "POST", delete, Origin="http://localhost:1").status == 403
+    assert "default-src 'none'" in request(cluster.url, "GET", delete).getheader("Content-Security-Policy")
+    url = serve("--read-only")
+    for action in delete, "/actions/fault?fault=kill&node=1", "/actions/traffic?on=1":
+        assert request(url, "POST", action).status == 403
+    console = visit(url)
+    expect(console.node(1)).to_contain_text("Running")
+    expect(console.main.get_by_role("button")).to_have_text(["Save as scenario"])
+    console.open("/topic?name=orders")
+    expect(console.row("In sync")).to_have_count(1)
+    expect(console.main.get_by_role("button")).to_have_count(0)
+
+
+def test_console_needs_token_and_shows_denied_requests_in_place(start, serve, visit):
+    cluster = start("-n", 1, "--sasl", "scram")
+    for topic in "orders", "listed", "secret":
+        cluster("topic", "create", topic, "-p", 1)
+        cluster("produce", topic, input=f"in {topic}\n")
+    for topic, operation in ("orders", "Read"), ("listed", "Describe"):
+        cluster("acl", "add", "alice", operation.lower(), f"topic:{topic}")
+    [alice] = cluster.directory.glob("*/alice.properties")
+    url = serve("--command-config", alice)
+    for address in cluster.url, url:
+        assert [request(address, "GET", path).status for path in ("/", "/console.js", "/?token=0")] == [401] * 3
+    assert (cluster.directory / "supervisor.json").stat().st_mode & 0o077 == 0
+
+    console = visit(url)
+    assert "token" not in console.page.url
+    expect(console.node(1)).to_contain_text("Running")
+    for section in "Groups", "Timeline", "Topics":
+        console.section(section)
+    expect(console.main.locator("td.name")).to_have_text(["listed", "orders"])
+    expect(console.main).to_contain_text("The sizes are unknown: CLUSTER_AUTHORIZATION_FAILED")
+    console.link("orders")
+    console.link("Configuration")
+    expect(console.main).to_contain_text("Cannot read the configuration: TOPIC_AUTHORIZATION_FAILED")
+    console.button("Delete")
+    console.dialog.locator("[type=submit]").click()
+    expect(console.dialog).to_contain_text("TOPIC_AUTHORIZATION_FAILED")
+    console.open("/messages?text=in")
+    expect(console.main).to_contain_text("listed cannot be read: TOPIC_AUTHORIZATION_FAILED")
+    expect(console.records.locator(".value")).to_have_text(["in orders"])
+    console.audit("denied")
+
+    administrator = visit(cluster.url)
+    administrator.section("Topics")
+    expect(administrator.row("secret")).to_be_visible()
+
+
+def test_console_works_against_apache_kafka(require, serve, visit, work, port):
+    require("java")
+    run(HERE / "kafka/server", work / "kafka", port, "start", timeout=180)
+    bootstrap = f"localhost:{port}"
+    console = visit(serve("-b", bootstrap))
+    expect(console.node(1)).to_contain_text("active controller")
+    expect(console.main.get_by_role("button")).to_have_count(0)
+    drive_topics(console, bootstrap)
+    console.button("Produce")
+    console.fill(value="by hand", partition=1)
+    console.confirm(f"gregor produce orders --partition=1 -b {bootstrap}", "orders-1 at offset 1000")
+    drive_groups(console, bootstrap, "billing")
+    console.section("Timeline")
+    expect(console.main.get_by_role("region", name="Events")).to_contain_text("orders-0: broker 1 leads")
+    console.section("Overview")
+    console.link("What if it fails?")
+    expect(console.main).to_contain_text("The quorum would be lost")
+    drive_removal(console)
