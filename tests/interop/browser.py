@@ -42,7 +42,11 @@ class Console:
         self.link(name, self.page.get_by_role("navigation", name="Sections"))
 
     def button(self, name, within=None):
-        (within or self.main).get_by_role("button", name=name, exact=True).click()
+        button = (within or self.main).get_by_role("button", name=name, exact=True)
+        has_dialog = button.get_attribute("data-dialog")
+        button.click()
+        if has_dialog:
+            expect(self.dialog).to_be_visible()
 
     def row(self, text):
         return self.main.get_by_role("row").filter(has_text=text)
@@ -88,6 +92,7 @@ class Console:
         for width, scheme in (390, "light"), (390, "dark"), (1440, "dark"), (1440, "light"):
             self.page.set_viewport_size({"width": width, "height": 900})
             self.page.emulate_media(color_scheme=scheme)
+            self.page.evaluate("scrollTo(0, 0)")
             self.page.evaluate("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
             if SCREENSHOTS:
                 path = Path(SCREENSHOTS) / f"{name}-{width}-{scheme}.png"

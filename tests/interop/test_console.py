@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import subprocess
+import time
 import urllib.parse
 from pathlib import Path
 
@@ -89,13 +90,19 @@ def orders(count, partitions=3):
 
 def commit(bootstrap, offsets):
     """Gives each group an offset in partition 0 of `orders`."""
-    admin, groups = AdminClient({"bootstrap.servers": bootstrap}), list(offsets.items())
-    for first in range(0, len(groups), 100):
-        futures = []
-        for group, offset in groups[first : first + 100]:
+    admin, remaining = AdminClient({"bootstrap.servers": bootstrap}), dict(offsets)
+    deadline = time.monotonic() + 120
+    while remaining:
+        futures = {}
+        for group, offset in list(remaining.items())[:100]:
             request = kafka.ConsumerGroupTopicPartitions(group, [kafka.TopicPartition("orders", 0, offset)])
-            futures += admin.alter_consumer_group_offsets([request]).values()
-        assert not any(future.result().topic_partitions[0].error for future in futures)
+            futures |= admin.alter_consumer_group_offsets([request])
+        # librdkafka does not retry while the coordinator is loading.
+        for group, future in futures.items():
+            if error := future.result().topic_partitions[0].error:
+                assert time.monotonic() < deadline, error
+            else:
+                del remaining[group]
 
 
 def request(url, method, path, **headers):
@@ -270,7 +277,8 @@ def test_console_shows_failover_and_saves_it_as_scenario(start, visit, work):
     expect(watcher.dialog).to_contain_text('node = "leader of sample-orders-0"')
     watcher.audit("scenario")
     scenario = watcher.download("Download incident.toml", work)
-    assert re.search(r"leader.changes\W+[1-9]", cluster("sim", "run", scenario, timeout=300))
+    headings, values = cluster("sim", "run", scenario, timeout=300).splitlines()[2:4]
+    assert int(values[headings.index("LEADER CHANGES") :].split()[0]) > 0
     watcher.button("Close", watcher.dialog)
 
     for fault, state in ("Pause", "Paused"), ("Isolate", "Isolated"), ("Restart", "Started"):
@@ -323,8 +331,9 @@ def test_console_lists_5000_topics_and_2000_groups(start, visit):
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
     names = ["orders", *(f"topic-{number:04}" for number in range(1, 5000))]
     for first in range(0, len(names), 250):
-        created = admin.create_topics([NewTopic(name, 1, 1) for name in names[first : first + 250]], request_timeout=120)
-        [future.result() for future in created.values()]
+        topics = [NewTopic(name, 1, 1) for name in names[first : first + 250]]
+        for future in admin.create_topics(topics, request_timeout=120).values():
+            future.result()
     produce(cluster.bootstrap, "orders", orders(2000, partitions=1))
     commit(cluster.bootstrap, {f"group-{number:04}": 1999 - number for number in range(2000)})
 

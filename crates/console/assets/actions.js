@@ -5,19 +5,23 @@ const TOAST_MS = 8000;
 const PREVIEW_DELAY_MS = 200;
 let previews = 0;
 
+const isHtml = (response) => response.headers.get("content-type")?.includes("html");
+
 // Returns whether a request succeeded, and the HTML of its result or its error.
 async function call(address, options) {
   const failure = (text) => ({ ok: false, html: element("div", "notice bad", text).outerHTML });
   try {
     const response = await fetch(address, options);
     const text = await response.text();
-    return response.headers.get("content-type")?.includes("html") ? { ok: response.ok, html: text } : failure(text);
+    return isHtml(response) ? { ok: response.ok, html: text } : failure(text);
   } catch {
     return failure("The console does not respond. Has gregor stopped?");
   }
 }
 
-const post = (address, form) => call(address, { method: "POST", body: form && new URLSearchParams(new FormData(form)) });
+function post(address, form) {
+  return call(address, { method: "POST", body: form && new URLSearchParams(new FormData(form)) });
+}
 
 // Shows a message instead of the previous one. An error stays until it is closed.
 function toast(html, isLasting) {
@@ -36,13 +40,12 @@ function showSavedToast() {
 
 function showResult({ ok, html }) {
   const next = fragment(html).firstElementChild.dataset.location;
-  if (!ok || !(next || document.querySelector("[data-reload]"))) {
+  if (!next) {
     toast(html, !ok);
     return refresh();
   }
   sessionStorage.toast = html;
-  if (next) location.assign(next);
-  else location.reload();
+  location.assign(next);
 }
 
 async function runInBackground(address, form) {

@@ -1,15 +1,8 @@
 // The timeline of the simulator's report, for a recording that grows. Its times are microseconds since the Unix epoch.
 
 Plot.formatTime = (at, decimals) => formatClock(at / 1000, Math.min(decimals, 1));
-Plot.timeStep = (least) => [1, 2, 5, 10, 15, 30, 60, 120, 300].map((it) => it * SECOND).find((it) => it >= least) ?? least;
-
-class LiveRecording extends Recording {
-  statesOf(partition) {
-    const epochs = this.partition_states.filter((row) => row[1] === partition).map((row) => row[3]);
-    const withEpoch = (state, index) => ({ ...state, who: `${state.who}, epoch ${epochs[index]}` });
-    return super.statesOf(partition).map(withEpoch);
-  }
-}
+const CLOCK_STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300].map((seconds) => seconds * SECOND);
+Plot.timeStep = (least) => CLOCK_STEPS.find((step) => step >= least) ?? least;
 
 // Draws the leaders of all partitions of a topic. It follows the end of the recording until the user moves the view.
 class LiveTimeline extends Timeline {
@@ -100,10 +93,29 @@ class LiveTimeline extends Timeline {
       const style = name === this.partition ? { weight: 600 } : { colour: plot.colours.muted };
       const fits = plot.measure(name, style) <= plot.left - 8;
       plot.label(fits ? name : `partition ${name.split("-").at(-1)}`, 0, top + 11, style);
-      plot.leaderBar(recording, name, top);
+      this.drawLeaders(name, top);
       top += LiveTimeline.BAR_HEIGHT;
     }
     this.drawWatermark(top + 16);
+  }
+
+  // Labels each period with as much as fits, and underlines those in which the ISR is smaller than at other times.
+  drawLeaders(partition, top) {
+    const { plot, recording } = this;
+    const rows = recording.partition_states.filter((row) => row[1] === partition);
+    const largest = Math.max(...rows.map((row) => row[4].length));
+    recording.statesOf(partition).forEach((state, index) => {
+      const span = plot.span(state);
+      if (!span) return;
+      const bar = { left: span.left, width: Math.max(1, span.width - 1) };
+      plot.box(bar, top, 22, state.leader === null ? plot.colours.bad : recording.colourOf(state.leader), 0.22, 3);
+      if (state.isr.length < largest) plot.box(bar, top + 20, 2, plot.colours["fault-fill"]);
+      const who = state.leader === null ? "no leader" : recording.nameOf(state.leader);
+      const [epoch, isr] = [`epoch ${rows[index][3]}`, `ISR ${state.isr.join(",") || "empty"}`];
+      const texts = [`${who} · ${epoch} · ${isr}`, `${who} · ${isr}`, who, who.replace(/^\D+/, "")];
+      plot.label(texts.find((text) => plot.measure(text) + 12 < span.width) ?? "", span.left + 6, top + 11);
+      plot.hint(span, top, 22, state.from, `${partition}: ${state.text}`);
+    });
   }
 
   drawWatermark(top) {
@@ -115,13 +127,16 @@ class LiveTimeline extends Timeline {
     const [low, high] = [Math.min(...offsets), Math.max(...offsets)];
     const y = (offset) => top + 90 - ((offset - low) / Math.max(1, high - low)) * 90;
     const muted = { colour: plot.colours.muted, size: 11 };
-    for (const offset of [low, high]) plot.label(`offset ${offset}`, plot.left - 10, y(offset), { ...muted, align: "right" });
+    for (const offset of [low, high]) {
+      plot.label(`offset ${offset}`, plot.left - 10, y(offset), { ...muted, align: "right" });
+    }
     const points = samples.flatMap(([from, offset], index) => {
       const until = samples[index + 1]?.[0] ?? Math.min(view.to, recording.end);
       return [from, until].map((at) => [Math.max(plot.x(at), plot.left), y(offset)]);
     });
     plot.line(points, plot.colours.acknowledged, { width: 2 });
-    plot.label(plot.fit(`High watermark of ${this.partition}`, plot.right - plot.left, muted), plot.left, top + 112, muted);
+    const title = plot.fit(`High watermark of ${this.partition}`, plot.right - plot.left, muted);
+    plot.label(title, plot.left, top + 112, muted);
   }
 }
 
@@ -131,7 +146,7 @@ async function updateTimeline() {
   const [parent, { search }] = [document.getElementById("timeline"), location];
   const response = parent && (await fetch(`/timeline/recording${search}`).catch(() => null));
   if (!response?.ok) return;
-  const recording = new LiveRecording(await response.json());
+  const recording = new Recording(await response.json());
   if (search !== location.search) return;
   if (liveTimeline) liveTimeline.update(recording);
   else liveTimeline = new LiveTimeline(parent, recording);

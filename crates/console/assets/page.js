@@ -2,7 +2,6 @@
 //
 // The templates mark their elements:
 //   data-keep        a script owns the children, so a refresh leaves them alone
-//   data-reload      such an element whose page is loaded again after an action
 //   data-filter      a form that filters the page as the user types
 //   data-when        "name=value": shown only while that field of its form has that value
 //   data-chart       the data of a chart (charts.js)
@@ -27,7 +26,9 @@ function patch(node, wanted) {
   const isKept = node.hasAttribute("data-keep");
   if (isKept !== wanted.hasAttribute("data-keep")) return node.replaceWith(wanted);
   for (const name of node.getAttributeNames()) if (!wanted.hasAttribute(name)) node.removeAttribute(name);
-  for (const { name, value } of wanted.attributes) if (node.getAttribute(name) !== value) node.setAttribute(name, value);
+  for (const { name, value } of wanted.attributes) {
+    if (node.getAttribute(name) !== value) node.setAttribute(name, value);
+  }
   if (isKept) return;
   const [children, others] = [[...node.childNodes], [...wanted.childNodes]];
   others.forEach((other, index) => (children[index] ? patch(children[index], other) : node.append(other)));
@@ -42,7 +43,7 @@ async function refresh() {
   try {
     const response = await fetch(address, { signal: AbortSignal.timeout(10000) });
     const text = await response.text();
-    if (response.headers.get("content-type")?.includes("html")) page = new DOMParser().parseFromString(text, "text/html");
+    if (isHtml(response)) page = new DOMParser().parseFromString(text, "text/html");
     else problem = `This page is out of date: ${text}.`;
   } catch {
     // The page says so below.

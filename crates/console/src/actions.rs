@@ -116,9 +116,10 @@ pub(crate) async fn dialog(
     given: Parameters,
 ) -> (StatusCode, Html<String>) {
     let cluster = console.monitor.visit().await;
+    let target = format!("/actions/{name}?{}", query.unwrap_or_default());
     respond(find(&name).and_then(|kind| (kind.form)(&console, &cluster, &given)).map(|form| {
         html! {
-            form method="post" action={ "/actions/" (name) "?" (query.unwrap_or_default()) } data-watched[form.is_watched] {
+            form method="post" action=(target) data-watched[form.is_watched] {
                 (dialog_heading(&form.title))
                 div.fields { (form.body) }
                 div.preview aria-live="polite" {}
@@ -155,9 +156,9 @@ pub(crate) async fn run(
         let action = (find(&name)?.parse)(&cluster, &given)?;
         let outcome = action.run(&console).await?;
         console.monitor.refresh(|cluster| action.shows_in(cluster)).await;
-        Ok(
-            html! { div data-location=[outcome.location] { p { (outcome.message) } (command(&action.command(&console))) } },
-        )
+        Ok(html! {
+            div data-location=[outcome.location] { p { (outcome.message) } (command(&action.command(&console))) }
+        })
     };
     // A change goes to its end even if the connection closes.
     respond(task::spawn("console-action", run).await.unwrap_or_else(|error| Err(error.to_string())))

@@ -7,6 +7,7 @@
 
 mod access;
 mod actions;
+mod configs;
 mod history;
 mod monitor;
 mod offsets;
@@ -20,7 +21,7 @@ mod snapshot;
 mod traffic;
 mod what_if;
 
-use administration::health::{AddressOrigin, LocalNodes, QuorumState};
+use administration::health::{AddressOrigin, LocalNodes, ProbePlan, QuorumState};
 use client::ClusterOptions;
 use futures_util::future::BoxFuture;
 use runtime::{
@@ -81,6 +82,8 @@ pub struct LocalObservation {
 struct Console {
     options: Arc<ConsoleOptions>,
     monitor: Arc<monitor::Monitor>,
+    /// The connections for what a page asks a broker itself.
+    brokers: ProbePlan,
     traffic: traffic::SampleTraffic,
     searches: Arc<Semaphore>,
     /// Held while a single record is read, which must not wait for a search to end.
@@ -103,6 +106,7 @@ pub fn serve(listener: Listener, options: ConsoleOptions, stop: Shutdown) -> Str
     let (url, options) = (policy.url(), Arc::new(options));
     let console = Console {
         monitor: monitor::Monitor::start(options.clone(), &stop),
+        brokers: ProbePlan::new(&options.client, monitor::REQUEST_TIMEOUT),
         traffic: traffic::SampleTraffic::new(),
         searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
         reading: AsyncMutex::new(()),

@@ -28,7 +28,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(15 * 60);
 /// How long a request waits for a fresh snapshot, before it shows the one that there is.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time that a broker gets to respond to a sample's request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two samples grows by this for each partition or group, up to [`INTERVAL_MAX`].
 const INTERVAL_PER_ITEM: Duration = Duration::from_micros(600);
 const INTERVAL_MAX: Duration = Duration::from_secs(30);

@@ -92,10 +92,13 @@ impl Visit {
         html! {
             a.brand href="/" { img src="/icon.svg" alt="" width="22" height="22"; "gregor" }
             nav aria-label="Sections" {
-                @for (name, path) in SECTIONS { a href=(path) aria-current=[(name == section).then_some("page")] { (name) } }
+                @for (name, path) in SECTIONS {
+                    a href=(path) aria-current=[(name == section).then_some("page")] { (name) }
+                }
             }
             form.find role="search" action="/messages" {
-                input type="search" name="text" placeholder="Find a record in any topic" aria-label="Find a record in any topic" required;
+                input type="search" name="text" placeholder="Find a record" aria-label="Find a record in any topic"
+                    required;
             }
             div.health {
                 @if self.console.options.is_read_only { (badge(Tone::Neutral, "Read-only")) }
@@ -114,7 +117,9 @@ impl Visit {
                 div.notice.bad {
                     b { "The cluster is unreachable. " }
                     @if let Some(problem) = cluster.problems.first() { (widgets::sentence(&problem.message)) " " }
-                    @if cluster.described_at > 0 { "This page shows it as of " (format::clock(cluster.described_at)) " UTC." }
+                    @if cluster.described_at > 0 {
+                        "This page shows it as of " (format::clock(cluster.described_at)) " UTC."
+                    }
                 }
             }
         }

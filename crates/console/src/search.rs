@@ -27,7 +27,10 @@ use protocol::{
     },
     record_batch::{BatchError, BatchHeader, Record, batches, check_crc, records},
 };
-use runtime::time::{self, Instant};
+use runtime::{
+    task,
+    time::{self, Instant},
+};
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::Range,
@@ -187,6 +190,10 @@ impl Scan {
     /// Returns the matching records of the next batch, which may be none, and the number of their cursor. Returns
     /// `None` at the end.
     pub(crate) async fn next(&mut self) -> Option<(usize, Vec<ConsumerRecord>)> {
+        // A compressed batch can take long, and the scan can be cancelled only where it waits.
+        if task::is_time_slice_expired() {
+            task::yield_now().await;
+        }
         if self.fetched.is_empty() {
             if self.cursors.iter().all(Cursor::is_done) {
                 return None;

@@ -56,8 +56,12 @@ fn form(console: &Console, _: &ClusterSnapshot, given: &Parameters) -> Result<Ac
             }))
         }
         div data-when="to=offset" { (field("Offset", html! { input name="offset" type="number" value="0"; })) }
-        div data-when="to=shift" { (field("Records; negative to go back", html! { input name="shift" type="number" value="-10"; })) }
-        div data-when="to=time" { (field("Time in UTC, or an age", html! { input name="time" value="10m" spellcheck="false"; })) }
+        div data-when="to=shift" {
+            (field("Records; negative to go back", html! { input name="shift" type="number" value="-10"; }))
+        }
+        div data-when="to=time" {
+            (field("Time in UTC, or an age", html! { input name="time" value="10m" spellcheck="false"; }))
+        }
     };
     Ok(ActionForm::new("Reset offsets?", "Reset offsets", body).destructive())
 }
@@ -114,7 +118,9 @@ impl Action for Reset {
             let plan = self.plan(&service).await.map_err(describe)?;
             let headings = html! { th { "Partition" } th.number { "Now" } th.number { "After" } th { "Effect" } };
             Ok(html! {
-                (table("Planned offsets", headings, html! { @for reset in plan.iter().take(ROWS_MAX) { (row(reset)) } }))
+                (table("Planned offsets", headings, html! {
+                    @for reset in plan.iter().take(ROWS_MAX) { (row(reset)) }
+                }))
                 (widgets::omitted(plan.len(), ROWS_MAX, "partition"))
             })
         })

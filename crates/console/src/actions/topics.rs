@@ -127,7 +127,9 @@ struct Configure {
 fn configure_form(_: &Console, _: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
     let body = html! {
         p { "The change applies to " b { (given.text("topic")) } " at once. A shorter retention deletes records." }
-        (field(given.text("key"), html! { input name="value" value=(given.text("current")) autofocus spellcheck="false"; }))
+        (field(given.text("key"), html! {
+            input name="value" value=(given.text("current")) autofocus spellcheck="false";
+        }))
         label.check { input type="checkbox" name="default"; "Use the cluster's default instead" }
     };
     Ok(ActionForm::new("Change a setting", "Save", body))
@@ -282,7 +284,9 @@ fn produce_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> R
     let body = html! {
         div.pair {
             (field("Key", html! { input name="key" autocomplete="off" spellcheck="false" placeholder="None"; }))
-            (field("Partition", html! { input name="partition" type="number" min="0" max=(last) placeholder="By key"; }))
+            (field("Partition", html! {
+                input name="partition" type="number" min="0" max=(last) placeholder="By key";
+            }))
         }
         (field("Value", html! { textarea name="value" rows="5" spellcheck="false" autofocus {} }))
         (field("Headers, one KEY=VALUE in each line", html! { textarea name="headers" rows="2" spellcheck="false" {} }))

@@ -2,6 +2,7 @@
 
 use super::{Monitor, Pacer, REQUEST_TIMEOUT, nodes};
 use crate::{
+    configs,
     offsets::{self, EARLIEST, LATEST, ListedOffsets},
     snapshot::{ClusterSnapshot, PartitionStatus, TopicStatus},
 };
@@ -23,8 +24,6 @@ use std::{collections::BTreeMap, sync::Arc};
 const SIZES_EVERY: u64 = 5;
 const CONFIGS_EVERY: u64 = 20;
 const TOPICS_PER_REQUEST: usize = 500;
-/// The resource type of a topic in DescribeConfigs.
-const TOPIC_RESOURCE: i8 = 2;
 /// The time constant of the moving average of a rate.
 const RATE_SMOOTHING_MS: f64 = 3_000.0;
 
@@ -113,12 +112,8 @@ impl Sampler {
     async fn add_min_isr(&self, address: &str, topics: &mut Topics, before: &ClusterSnapshot) {
         let is_due = self.round.is_multiple_of(CONFIGS_EVERY);
         let wanted = topics.keys().filter(|name| is_due || !before.topics.contains_key(*name));
-        let resource = |name: &Arc<str>| {
-            DescribeConfigsResource::default()
-                .with_resource_type(TOPIC_RESOURCE)
-                .with_resource_name(topic_name(name).0)
-                .with_configuration_keys(Some(vec![StrBytes::from_static_str("min.insync.replicas")]))
-        };
+        let keys = vec![StrBytes::from_static_str("min.insync.replicas")];
+        let resource = |name: &Arc<str>| configs::resource(name).with_configuration_keys(Some(keys.clone()));
         let resources: Vec<DescribeConfigsResource> = wanted.map(resource).collect();
         for chunk in resources.chunks(TOPICS_PER_REQUEST) {
             let request = DescribeConfigsRequest::default().with_resources(chunk.to_vec());

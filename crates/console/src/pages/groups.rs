@@ -45,7 +45,9 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
         th.number.optional { "Behind by" }
         th.optional { "Trend" }
     };
-    let subtitle = html! { @if listing.is_filtered() { (number(groups.len())) " of " } (counted(snapshot.groups.len(), "consumer group")) };
+    let subtitle = html! {
+        @if listing.is_filtered() { (number(groups.len())) " of " } (counted(snapshot.groups.len(), "consumer group"))
+    };
     let content = html! {
         (widgets::heading("Groups", subtitle, html! {}))
         div.banner {
@@ -55,7 +57,7 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
         section.card {
             (listing.filter_form("Filter groups", html! {}))
             @if rows.is_empty() {
-                (widgets::empty(if listing.is_filtered() { "No group matches the filter." } else { "There are no groups that this user may see." }))
+                (listing.empty("group"))
             } @else {
                 (table("Groups", headings, html! { @for (name, group) in rows { (group_row(&visit, name, group)) } }))
             }
@@ -122,7 +124,9 @@ fn open_transactions(visit: &Visit, is_relevant: impl Fn(&PartitionName) -> bool
         backlog.transactions.iter().filter(|(tp, _)| is_relevant(tp)).map(|(_, line)| line).collect();
     html! {
         @if !lines.is_empty() {
-            (card("Open transactions", html! {}, html! { ul.findings { @for line in lines.iter().take(ROWS_MAX) { li.warning { (line) } } } }))
+            (card("Open transactions", html! {}, html! {
+                ul.findings { @for line in lines.iter().take(ROWS_MAX) { li.warning { (line) } } }
+            }))
         }
     }
 }
@@ -136,9 +140,13 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
     };
     visit.console.monitor.view_group(name);
     let series = visit.console.monitor.history.lock().lags.get(name).cloned().unwrap_or_default();
+    let chart = widgets::chart("Lag", series.into_iter().map(|(at, lag)| (at, lag as f64)), &[]);
     let (rows, pager) = Listing::new("/group", &visit.given, "").page(&group.partitions);
     let headings = html! {
-        th { "Partition" } th.optional { "Member" } th.number.optional { "Committed" } th.number.optional { "High watermark" }
+        th { "Partition" }
+        th.optional { "Member" }
+        th.number.optional { "Committed" }
+        th.number.optional { "High watermark" }
         th.number { "Lag" } th.number { "Behind by" }
     };
     let content = html! {
@@ -150,7 +158,7 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
             (open_transactions(&visit, |tp| group.partitions.iter().any(|row| row.partition == *tp)))
         }
         (tiles(&visit, name, group))
-        (card("Lag", html! { "Records" }, widgets::chart("Lag", series.into_iter().map(|(at, lag)| (at, lag as f64)), &[])))
+        (card("Lag", html! { "Records" }, chart))
         (card("Partitions", html! {}, html! {
             @if rows.is_empty() {
                 (widgets::empty("The group has no assignment and no committed offsets."))
@@ -166,6 +174,7 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
 
 fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
     let described = |text: fn(&GroupDescription) -> String| known(group.description.as_ref().map(text));
+    let coordinator = described(|it| format!("Broker {}", it.coordinator));
     let assignor =
         described(|it| if it.assignor.is_empty() { "no assignor".into() } else { format!("{} assignor", it.assignor) });
     html! {
@@ -174,13 +183,15 @@ fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
             (tile("Lag", &known(group.lag.map(number)), Tone::Neutral, trend(visit, name)))
             (tile("Behind by", &behind_by(visit, name, group), Tone::Neutral, html! { "oldest unread record" }))
             (tile("Protocol", &described(|it| it.group_type.to_string()), Tone::Neutral, html! { (assignor) }))
-            (tile("Coordinator", &described(|it| format!("Broker {}", it.coordinator)), Tone::Neutral, html! { "stores the offsets" }))
+            (tile("Coordinator", &coordinator, Tone::Neutral, html! { "stores the offsets" }))
         }
     }
 }
 
 fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
     let (tp, committed) = (&row.partition, row.committed.as_ref().map(|committed| committed.offset));
+    // The row's end is never below its committed offset, even if the log has lost records.
+    let end = row.log_end.min(visit.cluster.partition(tp).and_then(|partition| partition.end));
     let age = || visit.console.monitor.backlog().ages.get(group)?.get(tp).copied();
     let (index, offset) = (tp.partition.to_string(), known(committed.map(|offset| offset.to_string())));
     let unread =
@@ -188,9 +199,11 @@ fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
     html! {
         tr {
             td.name { a href=(topic_url(&tp.topic)) { (tp) } }
-            td.name.optional { @match &row.member { Some(member) => (member.client_id), None => span.muted { "none" } } }
+            td.name.optional {
+                @if let Some(member) = &row.member { (member.client_id) } @else { span.muted { "none" } }
+            }
             td.number.optional { (known(committed.map(number))) }
-            td.number.optional { (known(row.log_end.map(number))) }
+            td.number.optional { (known(end.map(number))) }
             td.number {
                 @match row.lag() {
                     Some(lag @ 1..) => a href=(unread) title="Show the unread records" { (number(lag)) },
@@ -209,7 +222,9 @@ fn member_table(group: &GroupDescription) -> Markup {
                 td.name { (member.client_id) small { (member.instance_id.as_deref().unwrap_or(&member.member_id.0)) } }
                 td.optional { (member.client_host.trim_start_matches('/')) }
                 td.name {
-                    @for (topic, indexes) in by_topic(&member.assignment) { div { (topic) ": " (comma_list(&indexes).replace(',', ", ")) } }
+                    @for (topic, indexes) in by_topic(&member.assignment) {
+                        div { (topic) ": " (comma_list(&indexes).replace(',', ", ")) }
+                    }
                     @if member.assignment.is_empty() { span.muted { "none" } }
                 }
             }

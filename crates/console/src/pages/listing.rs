@@ -1,6 +1,6 @@
 //! A long list that the server filters, sorts and cuts into pages. The query has its state.
 
-use super::format::number;
+use super::{format::number, widgets};
 use crate::parameters::Parameters;
 use maud::{Markup, html};
 
@@ -29,11 +29,20 @@ impl<'a> Listing<'a> {
         !self.filter.is_empty()
     }
 
+    /// Says why the list is empty.
+    pub(super) fn empty(&self, noun: &str) -> Markup {
+        widgets::empty(&match self.is_filtered() {
+            true => format!("No {noun} matches the filter."),
+            false => format!("There are no {noun}s that this user may see."),
+        })
+    }
+
     /// Returns the form that filters the list as the user types, with further controls.
     pub(super) fn filter_form(&self, label: &str, more: Markup) -> Markup {
         html! {
             form.filter action=(self.path) data-filter {
-                input type="search" name="filter" value=(self.given.text("filter")) placeholder=(label) aria-label=(label) autocomplete="off";
+                input type="search" name="filter" value=(self.given.text("filter")) placeholder=(label)
+                    aria-label=(label) autocomplete="off";
                 input type="hidden" name="sort" value=(self.given.text("sort"));
                 (more)
             }
@@ -43,7 +52,11 @@ impl<'a> Listing<'a> {
     /// Returns the heading of a column by which the list can be sorted. Only names are sorted in ascending order.
     pub(super) fn heading(&self, class: &str, key: &str, label: &str) -> Markup {
         let order = (self.sort == key).then_some(if key == "name" { "ascending" } else { "descending" });
-        html! { th class=(class) aria-sort=[order] { a href=(self.given.url(self.path, &[("sort", key), ("page", "")])) { (label) } } }
+        html! {
+            th class=(class) aria-sort=[order] {
+                a href=(self.given.url(self.path, &[("sort", key), ("page", "")])) { (label) }
+            }
+        }
     }
 
     /// Returns the rows of the current page, and the links to its neighbours.

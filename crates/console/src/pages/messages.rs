@@ -4,6 +4,7 @@ use super::{
     Visit,
     format::{self, counted, number},
     record,
+    topics::topic_url,
     widgets::{self, field, table},
 };
 use crate::{
@@ -39,7 +40,11 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
     let (given, topic) = (&visit.given, visit.given.text("topic").trim());
     let may_produce = visit.cluster.topic(topic).is_ok_and(|topic| !topic.is_internal);
     let subtitle = html! {
-        @if topic.is_empty() { "Browse a topic, or search all of them." } @else { "In " a href=(super::topics::topic_url(topic)) { (topic) } }
+        @if topic.is_empty() {
+            "Browse a topic, or search all of them."
+        } @else {
+            "In " a href=(topic_url(topic)) { (topic) }
+        }
     };
     let buttons = html! { @if may_produce { (visit.button("", "Produce", "produce", &[("topic", topic)])) } };
     let content = html! {
@@ -73,14 +78,27 @@ fn form(visit: &Visit) -> Markup {
     html! {
         form.query action="/messages" {
             div.topic { (field("Topic", html! {
-                input name="topic" list="topics" value=(given.text("topic")) placeholder="All topics" autocomplete="off" spellcheck="false";
+                input name="topic" list="topics" value=(given.text("topic")) placeholder="All topics" autocomplete="off"
+                    spellcheck="false";
             })) }
-            datalist #topics { @for name in visit.cluster.topics.keys().take(SUGGESTIONS_MAX) { option value=(name) {} } }
-            div.short { (field("Partition", html! { input name="partition" type="number" min="0" value=(given.text("partition")) placeholder="All"; })) }
+            datalist #topics {
+                @for name in visit.cluster.topics.keys().take(SUGGESTIONS_MAX) { option value=(name) {} }
+            }
+            div.short {
+                (field("Partition", html! {
+                    input name="partition" type="number" min="0" value=(given.text("partition")) placeholder="All";
+                }))
+            }
             div.short { (field("From", html! {
-                select name="from" { @for (value, label) in starts { option value=(value) selected[given.text("from") == value] { (label) } } }
+                select name="from" {
+                    @for (value, label) in starts {
+                        option value=(value) selected[given.text("from") == value] { (label) }
+                    }
+                }
             })) }
-            div.short data-when="from=offset" { (field("Offset", html! { input name="offset" type="number" value=(given.text("offset")); })) }
+            div.short data-when="from=offset" {
+                (field("Offset", html! { input name="offset" type="number" value=(given.text("offset")); }))
+            }
             div data-when="from=time" { (field("Time in UTC, or an age", html! {
                 input name="time" value=(given.text("time")) placeholder="2026-11-29T08:30 or 10m" spellcheck="false";
             })) }
@@ -88,7 +106,9 @@ fn form(visit: &Visit) -> Markup {
                 input name="text" type="search" value=(given.text("text")) autocomplete="off" spellcheck="false";
             })) }
             div.options {
-                label.check { input type="checkbox" name="ignore-case" checked[given.has("ignore-case")]; "Ignore case" }
+                label.check {
+                    input type="checkbox" name="ignore-case" checked[given.has("ignore-case")]; "Ignore case"
+                }
                 label.check { input type="checkbox" name="regex" checked[given.has("regex")]; "Regex" }
                 button.primary type="submit" { "Show" }
             }
@@ -101,7 +121,10 @@ fn largest_topics(visit: &Visit) -> Markup {
     topics.sort_by_cached_key(|(_, topic)| Reverse(topic.records));
     let rows = html! {
         @for (name, topic) in topics.iter().take(LARGEST_MAX) {
-            tr { td.name { a href=(url("/messages", &[("topic", name)])) { (name) } } td.number { (format::known(topic.records.map(number))) } }
+            tr {
+                td.name { a href=(url("/messages", &[("topic", name)])) { (name) } }
+                td.number { (format::known(topic.records.map(number))) }
+            }
         }
     };
     let content = match topics.is_empty() {
@@ -113,20 +136,29 @@ fn largest_topics(visit: &Visit) -> Markup {
 
 fn results(visit: &Visit, query: &SearchQuery) -> Markup {
     let (given, is_live) = (&visit.given, query.start == ScanStart::Live);
+    let events = given.url("/messages/stream", &[]);
     let more = LIMITS.into_iter().find(|limit| *limit > query.limit).filter(|_| !is_live);
     html! {
-        section.card #results data-search=(given.url("/messages/stream", &[])) data-limit=(query.limit) data-live[is_live] {
+        section.card #results data-search=(events) data-limit=(query.limit) data-live[is_live] {
             div.search-bar {
                 p #search-status { "Starting…" }
                 @if !is_live { progress max="1" value="0" aria-label="Progress of the search" {} }
                 button.small #stop type="button" { "Stop" }
-                @if !is_live { a.button.small href=(given.url("/messages/export", &[])) download { "Export as JSON lines" } }
+                @if !is_live {
+                    a.button.small href=(given.url("/messages/export", &[])) download { "Export as JSON lines" }
+                }
             }
             div #search-notices .banner aria-live="polite" {}
-            div.record-heading aria-hidden="true" { span { "Time (UTC)" } span { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" } }
+            div.record-heading aria-hidden="true" {
+                span { "Time (UTC)" } span { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
+            }
             div #records {}
             @if let Some(limit) = more {
-                p.omitted #more hidden { a.button href=(given.url("/messages", &[("limit", &limit.to_string())])) { "Show up to " (number(limit)) } }
+                p.omitted #more hidden {
+                    a.button href=(given.url("/messages", &[("limit", &limit.to_string())])) {
+                        "Show up to " (number(limit))
+                    }
+                }
             }
             (widgets::command(&query.command(given, &visit.console.options.command_arguments)))
         }
@@ -193,7 +225,6 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
         if chunks.send(Ok(event(&data))).await.is_err() || next.is_none() {
             return;
         }
-        task::yield_now().await;
         (sent_at, is_first) = (time::now(), false);
     }
 }

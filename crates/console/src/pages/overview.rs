@@ -10,7 +10,7 @@ use super::{
 use crate::{
     actions,
     parameters::url,
-    snapshot::{NodeCondition, NodeStatus, PartitionState},
+    snapshot::{ClusterSnapshot, NodeCondition, NodeStatus, PartitionState},
     traffic,
 };
 use administration::health::{NodeState, Severity};
@@ -54,48 +54,64 @@ pub(super) fn cluster_buttons(visit: &Visit) -> Markup {
 }
 
 fn tiles(visit: &Visit) -> Markup {
-    let cluster = &visit.cluster;
-    let brokers = || cluster.nodes.values().filter(|node| node.is_broker);
-    let voters = || cluster.nodes.values().filter(|node| node.is_voter);
-    let (running, voting) = (
-        brokers().filter(|it| it.condition == NodeCondition::Running).count(),
-        voters().filter(|it| it.takes_part()).count(),
-    );
-    let topics = || cluster.topics.values().filter(|topic| !topic.is_internal);
-    let partitions: usize = cluster.topics.values().map(|topic| topic.partitions.len()).sum();
-    let unhealthy = cluster.topics.values().filter(|topic| topic.state != PartitionState::InSync);
-    let states: Vec<PartitionState> = unhealthy
-        .flat_map(|topic| topic.partitions.iter().map(|it| it.state(topic.min_isr)))
-        .filter(|it| *it != PartitionState::InSync)
-        .collect();
-    let offline = states.iter().filter(|state| **state == PartitionState::Offline).count();
-    let tone = |is_bad, is_short| {
-        if is_bad {
-            Tone::Bad
-        } else if is_short {
-            Tone::Warning
-        } else {
-            Tone::Neutral
-        }
-    };
-    let share = |part: usize, all: usize| known((all > 0).then(|| format!("{} of {}", number(part), number(all))));
+    let topics = || visit.cluster.topics.values().filter(|topic| !topic.is_internal);
     let bytes = topics().filter_map(|topic| topic.bytes).reduce(u64::saturating_add);
-    let quorum = html! {
-        @match cluster.active_controller {
-            Some(id) => { "Node " (id) " is active" },
-            None if voters().count() > 0 => "No active controller",
-            None => "Not visible to this user",
-        }
-    };
+    let size = bytes.map_or("in the cluster".into(), |bytes| format::bytes(bytes) + " of records");
+    let rate = format::rate(topics().map(|topic| topic.rate).sum());
     html! {
         div.tiles {
-            (tile("Brokers", &share(running, brokers().count()), tone(running == 0 && cluster.at > 0, running < brokers().count()), html! { "running" }))
-            (tile("Controller quorum", &share(voting, voters().count()), tone(voting > 0 && cluster.active_controller.is_none(), voting < voters().count()), quorum))
-            (tile("Partitions in sync", &share(partitions - states.len(), partitions), tone(offline > 0, !states.is_empty()), html! { (number(offline)) " offline" }))
-            (tile("Topics", &number(topics().count()), Tone::Neutral, html! { (bytes.map_or("in the cluster".into(), |it| format::bytes(it) + " of records")) }))
-            (tile("Records per second", &format::rate(topics().map(|topic| topic.rate).sum()), Tone::Neutral, html! { "produced" }))
+            (brokers_tile(&visit.cluster))
+            (quorum_tile(&visit.cluster))
+            (partitions_tile(&visit.cluster))
+            (tile("Topics", &number(topics().count()), Tone::Neutral, html! { (size) }))
+            (tile("Records per second", &rate, Tone::Neutral, html! { "produced" }))
         }
     }
+}
+
+/// Shows how many of some items work.
+fn share_tile(label: &str, (part, all): (usize, usize), is_bad: bool, detail: Markup) -> Markup {
+    let tone = match (is_bad, part < all) {
+        (true, _) => Tone::Bad,
+        (false, true) => Tone::Warning,
+        (false, false) => Tone::Neutral,
+    };
+    tile(label, &known((all > 0).then(|| format!("{} of {}", number(part), number(all)))), tone, detail)
+}
+
+fn brokers_tile(cluster: &ClusterSnapshot) -> Markup {
+    let brokers = cluster.nodes.values().filter(|node| node.is_broker);
+    let running = brokers.clone().filter(|node| node.condition == NodeCondition::Running).count();
+    share_tile("Brokers", (running, brokers.count()), running == 0 && cluster.at > 0, html! { "running" })
+}
+
+fn quorum_tile(cluster: &ClusterSnapshot) -> Markup {
+    let voters = cluster.nodes.values().filter(|node| node.is_voter);
+    let (voting, all) = (voters.clone().filter(|node| node.takes_part()).count(), voters.count());
+    let is_known = cluster.local.is_some() || cluster.is_reachable();
+    let detail = html! {
+        @match cluster.active_controller {
+            Some(id) => { "node " (id) " is active" },
+            None if !is_known => "unknown",
+            None if all > 0 => "no active controller",
+            None => "not visible to this user",
+        }
+    };
+    let share = if is_known { (voting, all) } else { (0, 0) };
+    share_tile("Controller quorum", share, share.1 > 0 && cluster.active_controller.is_none(), detail)
+}
+
+fn partitions_tile(cluster: &ClusterSnapshot) -> Markup {
+    let (mut all, mut out_of_sync, mut offline) = (0, 0, 0);
+    for topic in cluster.topics.values().filter(|_| cluster.is_reachable()) {
+        all += topic.partitions.len();
+        for partition in topic.partitions.iter().filter(|_| topic.state != PartitionState::InSync) {
+            out_of_sync += usize::from(partition.state(topic.min_isr) != PartitionState::InSync);
+            offline += usize::from(partition.description.leader.is_none());
+        }
+    }
+    let detail = html! { @if cluster.is_reachable() { (number(offline)) " offline" } @else { "unknown" } };
+    share_tile("Partitions in sync", (all - out_of_sync, all), offline > 0, detail)
 }
 
 fn attention(visit: &Visit) -> Markup {
@@ -108,7 +124,7 @@ fn attention(visit: &Visit) -> Markup {
     let content = html! {
         ul.findings {
             @for problem in cluster.problems.iter().take(ROWS_MAX) {
-                li class=(if problem.severity == Severity::Unavailable { "bad" } else { "warning" }) { (sentence(&problem.message)) }
+                li.warning.bad[problem.severity == Severity::Unavailable] { (sentence(&problem.message)) }
             }
             @for (_, line) in backlog.transactions.iter().take(ROWS_MAX) { li.warning { (line) } }
             @if cluster.at > 0 && cluster.problems.is_empty() && backlog.transactions.is_empty() {
@@ -127,7 +143,11 @@ fn attention(visit: &Visit) -> Markup {
                 }
             }
             @if partitions.len() > ROWS_MAX {
-                p.omitted { a href="/topics?sort=state&internal=on" { "All " (number(partitions.len())) " partitions, by topic" } }
+                p.omitted {
+                    a href="/topics?sort=state&internal=on" {
+                        "All " (number(partitions.len())) " partitions, by topic"
+                    }
+                }
             }
         }
     };
@@ -146,7 +166,10 @@ fn nodes(visit: &Visit) -> Markup {
             @for (rack, nodes) in racks {
                 div.rack.only[!has_racks] {
                     @if let Some(rack) = rack {
-                        div.rack-heading { span { "Rack " (rack) } a href=(url("/what-if", &[("rack", rack)])) { "What if this rack fails?" } }
+                        div.rack-heading {
+                            span { "Rack " (rack) }
+                            a href=(url("/what-if", &[("rack", rack)])) { "What if this rack fails?" }
+                        }
                     } @else if has_racks {
                         div.rack-heading { span { "Without a rack" } }
                     }
@@ -161,13 +184,16 @@ fn nodes(visit: &Visit) -> Markup {
 fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
     let (id, tone) = (node.id.to_string(), Tone::of_node(node.condition));
     let fault = |label: &str| visit.button("small", label, "fault", &[("fault", &label.to_lowercase()), ("node", &id)]);
+    let start = actions::address("fault", &[("fault", "restart"), ("node", &id)]);
     let has_proxy = visit.cluster.local.as_ref().is_some_and(|local| local.has_proxy);
     html! {
         article class={ "node " (tone.class()) } aria-label=(capitalized(&node.name())) {
             div.node-heading { h3 { (capitalized(&node.name())) } (badge(tone, &capitalized(node.condition.words()))) }
             p {
                 @if let Some(address) = &node.address { (address) @if node.is_voter { " · " } }
-                @if visit.cluster.active_controller == Some(node.id) { b { "active controller" } } @else if node.is_voter { "voter" }
+                @if visit.cluster.active_controller == Some(node.id) {
+                    b { "active controller" }
+                } @else if node.is_voter { "voter" }
             }
             @if node.is_broker {
                 dl {
@@ -180,13 +206,16 @@ fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
                 div.buttons {
                     @match node.condition {
                         NodeCondition::Faulty(NodeState::Down) => {
-                            button.small.primary type="button" data-run=(actions::address("fault", &[("fault", "restart"), ("node", &id)])) { "Start" }
+                            button.small.primary type="button" data-run=(start) { "Start" }
                         },
                         NodeCondition::Faulty(_) => {
                             button.small.primary type="button" data-run=(actions::address("heal", &[])) { "Heal all" }
                             (fault("Kill"))
                         },
-                        _ => { (fault("Kill")) (fault("Pause")) (fault("Restart")) @if has_proxy { (fault("Isolate")) } },
+                        _ => {
+                            @for label in ["Kill", "Pause", "Restart"] { (fault(label)) }
+                            @if has_proxy { (fault("Isolate")) }
+                        },
                     }
                 }
             }
@@ -230,7 +259,9 @@ fn lagging_groups(visit: &Visit) -> Markup {
     groups.sort_by_key(|(lag, _)| Reverse(*lag));
     let rows = html! {
         @for (lag, name) in groups.iter().take(ROWS_MAX) {
-            tr { td.name { a href=(group_url(name)) { (name) } } td.number { (number(lag)) } td { (trend(visit, name)) } }
+            tr {
+                td.name { a href=(group_url(name)) { (name) } } td.number { (number(lag)) } td { (trend(visit, name)) }
+            }
         }
     };
     let content = html! {

@@ -78,7 +78,8 @@ fn excerpt(part: Option<&Bytes>, filter: Option<&RecordFilter>) -> Markup {
         } @else if is_text(head) {
             (text(0..head.len()))
         } @else {
-            i { (format::bytes(bytes.len() as u64)) ": " } @for byte in head.iter().take(32) { (format!("{byte:02x} ")) }
+            i { (format::bytes(bytes.len() as u64)) ": " }
+            @for byte in head.iter().take(32) { (format!("{byte:02x} ")) }
         }
     }
 }
@@ -123,7 +124,8 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
     let markup = html! {
         p.note {
             a href=(link) { (record.topic) "-" (partition) " at offset " (offset) }
-            @if record.timestamp_type == TimestampType::CreateTime { " · created " } @else { " · appended " } (timestamp(&record))
+            @if record.timestamp_type == TimestampType::CreateTime { " · created " } @else { " · appended " }
+            (timestamp(&record))
             " · leader epoch " (record.leader_epoch)
         }
         (viewer("Key", record.key.as_ref(), None))
@@ -158,7 +160,11 @@ pub(crate) async fn value(visit: Visit) -> Response {
 /// Shows a key or a value in each of the views that it has, starting with the most readable one.
 fn viewer(title: &str, part: Option<&Bytes>, download: Option<String>) -> Markup {
     let Some(bytes) = part.filter(|bytes| !bytes.is_empty()) else {
-        return html! { div.viewer { div.viewer-bar { b { (title) } span.muted { @if part.is_some() { "empty, 0 bytes" } @else { "null" } } } } };
+        return html! {
+            div.viewer {
+                div.viewer-bar { b { (title) } span.muted { @if part.is_some() { "empty, 0 bytes" } @else { "null" } } }
+            }
+        };
     };
     let shown = &bytes[..bytes.len().min(TEXT_BYTES_MAX)];
     let mut views =
@@ -173,7 +179,11 @@ fn viewer(title: &str, part: Option<&Bytes>, download: Option<String>) -> Markup
             div.viewer-bar {
                 b { (title) }
                 span.muted { (format::bytes(bytes.len() as u64)) @if !is_readable { ", not UTF-8 text" } }
-                div.segments { @for (name, ..) in &views { button.small type="button" data-view=(name) aria-pressed=(*name == first) { (name) } } }
+                div.segments {
+                    @for (name, ..) in &views {
+                        button.small type="button" data-view=(name) aria-pressed=(*name == first) { (name) }
+                    }
+                }
                 @if let Some(address) = download { a.button.small href=(address) download { "Download" } }
             }
             @for (name, text, limit) in &views {

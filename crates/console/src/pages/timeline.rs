@@ -3,7 +3,9 @@
 use super::{Visit, overview::cluster_buttons, widgets};
 use crate::{
     history::{ClusterHistory, EventSubject, PartitionHistory, WINDOW_MS},
-    scenario_file, traffic,
+    scenario_file,
+    snapshot::NodeStatus,
+    traffic,
 };
 use axum::{
     http::{StatusCode, header},
@@ -35,6 +37,12 @@ fn lane(node: i32) -> i64 {
     i64::from(node) + 1
 }
 
+fn host(node: &NodeStatus) -> Value {
+    let voter = (node.is_broker && node.is_voter).then(|| "voter".to_owned());
+    let details = Vec::from_iter(voter.into_iter().chain(node.rack.as_ref().map(|rack| format!("rack {rack}"))));
+    json!({"id": lane(node.id), "kind": "node", "name": node.name(), "detail": details.join(", ")})
+}
+
 fn micros(millis: i64) -> i64 {
     millis * 1000
 }
@@ -42,21 +50,15 @@ fn micros(millis: i64) -> i64 {
 /// Returns the history as `Recording` in the crate `timeline` reads it, with the topic of the selected partition.
 pub(crate) async fn recording(visit: Visit) -> Response {
     let now = time::wall_now();
-    let node = |node: &crate::snapshot::NodeStatus| {
-        let details = [
-            (node.is_broker && node.is_voter).then(|| "voter".to_owned()),
-            node.rack.as_ref().map(|rack| format!("rack {rack}")),
-        ];
-        json!({"id": lane(node.id), "kind": "node", "name": node.name(), "detail": Vec::from_iter(details.into_iter().flatten()).join(", ")})
-    };
-    let mut hosts: Vec<Value> = visit.cluster.nodes.values().map(node).collect();
+    let mut hosts: Vec<Value> = visit.cluster.nodes.values().map(host).collect();
     let history = visit.console.monitor.history.lock();
     let start = if history.started_at == 0 { now } else { history.started_at.max(now - WINDOW_MS) };
     let events = events(&history, &mut hosts);
     let faults = history.faults.iter().map(|fault| {
         let name = visit.cluster.nodes.get(&fault.node).map(|node| node.name()).unwrap_or_default();
         let (description, nodes) = (format!("{name} {}", fault.kind), [lane(fault.node)]);
-        json!({"kind": fault.kind, "description": description, "nodes": nodes, "from": micros(fault.from), "to": fault.to.map(micros)})
+        let (from, to) = (micros(fault.from), fault.to.map(micros));
+        json!({"kind": fault.kind, "description": description, "nodes": nodes, "from": from, "to": to})
     });
     let mut data = json!({
         "start": micros(start), "end": micros(now), "hosts": hosts, "events": events, "faults": Vec::from_iter(faults),
@@ -149,15 +151,22 @@ pub(crate) async fn scenario_dialog(visit: Visit) -> Html<String> {
         div {
             (widgets::dialog_heading("Save as scenario"))
             div.fields {
-                p { "This cluster and its faults of the last ten minutes, as a file that the simulator runs from a seed." }
+                p {
+                    "This cluster and its faults of the last ten minutes, as a file for the simulator."
+                }
                 @match &scenario {
-                    Ok(text) => { pre.file tabindex="0" { (text) } (widgets::command(&format!("gregor sim run {SCENARIO_FILE}"))) },
+                    Ok(text) => {
+                        pre.file tabindex="0" { (text) }
+                        (widgets::command(&format!("gregor sim run {SCENARIO_FILE}")))
+                    },
                     Err(reason) => (widgets::error(reason)),
                 }
             }
             footer {
                 button type="button" data-close { "Close" }
-                @if scenario.is_ok() { a.button.primary href="/scenario/file" download autofocus { "Download " (SCENARIO_FILE) } }
+                @if scenario.is_ok() {
+                    a.button.primary href="/scenario/file" download autofocus { "Download " (SCENARIO_FILE) }
+                }
             }
         }
     };

@@ -8,20 +8,15 @@ use super::{
     widgets::{self, Tone, card, partition_badge, sentence, table, tile},
 };
 use crate::{
+    configs::{self, BROKER_SOURCES, TOPIC_SOURCE},
     parameters::url,
     snapshot::{PartitionState, PartitionStatus, TopicStatus},
 };
 use axum::response::Html;
-use client::{
-    Admin, Cluster,
-    admin::{ConfigEntry, ConfigResource},
-};
 use maud::{Markup, html};
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use std::cmp::Reverse;
 
-const CONFIG_TIMEOUT: Duration = Duration::from_secs(3);
-/// The source of a value that is set on the topic itself.
-const TOPIC_SOURCE: i8 = 1;
 /// The most groups that the page of a topic links to.
 const GROUPS_MAX: usize = 20;
 
@@ -63,7 +58,7 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
         section.card {
             (listing.filter_form("Filter topics", internal))
             @if rows.is_empty() {
-                (widgets::empty(if listing.is_filtered() { "No topic matches the filter." } else { "There are no topics that this user may see." }))
+                (listing.empty("topic"))
             } @else {
                 (table("Topics", headings, html! { @for (name, topic) in rows { (topic_row(name, topic)) } }))
             }
@@ -121,12 +116,12 @@ fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> M
         ("Messages", url("/messages", &subject)),
         ("Timeline", url("/timeline", &[("partition", &format!("{name}-0"))])),
     ];
-    let min_isr = known(topic.min_isr.map(|count| count.to_string()));
+    let min_isr = html! { "min.insync.replicas " (known(topic.min_isr.map(number))) };
     let page = html! {
         (widgets::heading(name, back, buttons))
         div.tiles {
             (tile("Partitions", &number(topic.partitions.len()), Tone::Neutral, partition_badge(topic.state)))
-            (tile("Replicas", &number(topic.replication_factor()), Tone::Neutral, html! { "min.insync.replicas " (min_isr) }))
+            (tile("Replicas", &number(topic.replication_factor()), Tone::Neutral, min_isr))
             (tile("Records", &known(topic.records.map(number)), Tone::Neutral, html! { "by their offsets" }))
             (tile("Size", &known(topic.bytes.map(format::bytes)), Tone::Neutral, html! { "of one replica" }))
             (tile("Records per second", &format::rate(topic.rate), Tone::Neutral, html! { "produced" }))
@@ -143,14 +138,27 @@ pub(crate) async fn partitions(visit: Visit) -> Html<String> {
     frame(&visit, "Partitions", |name, topic| {
         let (rows, pager) = Listing::new("/topic", &visit.given, "").page(&topic.partitions);
         let headings = html! {
-            th { "Partition" } th { "Replicas" } th.number.optional { "Leader epoch" } th.number.optional { "Start offset" }
-            th.number.optional { "High watermark" } th.number.optional { "Size" } th.number.optional { "Records/s" } th { "State" }
+            th { "Partition" }
+            th { "Replicas" }
+            th.number.optional { "Leader epoch" }
+            th.number.optional { "Start offset" }
+            th.number.optional { "High watermark" }
+            th.number.optional { "Size" }
+            th.number.optional { "Records/s" }
+            th { "State" }
         };
         html! {
             section.card {
-                (table("Partitions", headings, html! { @for partition in rows { (partition_row(&visit, name, topic, partition)) } }))
+                (table("Partitions", headings, html! {
+                    @for partition in rows { (partition_row(&visit, name, topic, partition)) }
+                }))
                 (pager)
-                p.note.key { span.replica.leader { "1" } "leader" span.replica { "2" } "in sync" span.replica.out { "3" } "not in sync" }
+                p.note.key {
+                    span.replica.leader { "1" }
+                    "leader" span.replica { "2" }
+                    "in sync" span.replica.out { "3" }
+                    "not in sync"
+                }
                 (size_note(&visit))
             }
             (consumers(&visit, name))
@@ -163,12 +171,19 @@ fn partition_row(visit: &Visit, name: &str, topic: &TopicStatus, partition: &Par
     let index = described.partition.to_string();
     html! {
         tr {
-            td { a.index href=(url("/messages", &[("topic", name), ("partition", &index)])) title="Show its records" { (index) } }
+            td {
+                a.index href=(url("/messages", &[("topic", name), ("partition", &index)])) title="Show its records" {
+                    (index)
+                }
+            }
             td.replicas {
                 @for id in &described.replicas {
-                    @let (is_leader, is_out) = (described.leader == Some(*id), !described.isr.contains(id) || described.leader.is_none());
+                    @let is_leader = described.leader == Some(*id);
+                    @let is_out = !described.isr.contains(id) || described.leader.is_none();
                     span.replica.leader[is_leader].out[is_out] {
-                        (id) span.spoken { @if is_leader { " leads " } @else if is_out { " is not in sync " } @else { " is in sync " } }
+                        (id) span.spoken {
+                            @if is_leader { " leads " } @else if is_out { " is not in sync " } @else { " is in sync " }
+                        }
                     }
                 }
             }
@@ -210,44 +225,37 @@ fn consumers(visit: &Visit, topic: &str) -> Markup {
     }
 }
 
-/// The table is not in a snapshot, so it is left out when the browser only refreshes the rest of the page.
 pub(crate) async fn configuration(visit: Visit) -> Html<String> {
-    let is_wanted = !visit.given.has("refresh") && visit.cluster.topic(visit.given.text("name")).is_ok();
-    let entries = if is_wanted { Box::pin(describe_configuration(&visit)).await } else { Ok(BTreeMap::new()) };
-    frame(&visit, "Configuration", |name, _| {
-        let rows = |entries: &BTreeMap<String, ConfigEntry>| {
-            let mut entries = Vec::from_iter(entries);
-            entries.sort_by_key(|(_, entry)| entry.source != TOPIC_SOURCE);
-            html! { @for (key, entry) in entries { (config_row(&visit, name, key, entry)) } }
-        };
-        let headings = html! { th { "Key" } th { "Value" } th.optional { "Set on" } th { span.spoken { "Action" } } };
-        html! {
-            section.card data-keep data-reload {
-                @match &entries {
-                    Ok(entries) => (table("Configuration", headings, rows(entries))),
-                    Err(reason) => (widgets::error(&format!("cannot read the configuration: {reason}"))),
-                }
-            }
+    let entries = Box::pin(configs::describe(&visit.console.brokers, &visit.cluster, visit.given.text("name"))).await;
+    frame(&visit, "Configuration", |name, _| match &entries {
+        Ok(entries) => {
+            let headings = html! {
+                th { "Key" } th { "Value" } th.optional { "Set on" } th { span.spoken { "Action" } }
+            };
+            let rows = html! { @for entry in entries { (config_row(&visit, name, entry)) } };
+            html! { section.card { (table("Configuration", headings, rows)) } }
         }
+        Err(reason) => widgets::error(&format!("cannot read the configuration: {reason}")),
     })
 }
 
-async fn describe_configuration(visit: &Visit) -> Result<BTreeMap<String, ConfigEntry>, client::ClientError> {
-    let admin = Admin::new(Cluster::new(visit.console.monitor.client_options()), CONFIG_TIMEOUT);
-    let resources = [ConfigResource::Topic(visit.given.text("name").to_owned())];
-    admin.describe_configs(&resources).await?.pop().map_or(Ok(BTreeMap::new()), |described| described.entries)
-}
-
-fn config_row(visit: &Visit, topic: &str, key: &str, entry: &ConfigEntry) -> Markup {
-    let value = entry.value.as_deref().unwrap_or_default();
+fn config_row(visit: &Visit, topic: &str, entry: &DescribeConfigsResourceResult) -> Markup {
+    let (key, value) = (entry.name.as_str(), entry.value.as_deref().unwrap_or_default());
+    let subject = [("topic", topic), ("key", key), ("current", value)];
     html! {
-        tr.overridden[entry.source == TOPIC_SOURCE] {
+        tr.overridden[entry.config_source == TOPIC_SOURCE] {
             td.name { code { (key) } }
             td.name { @if entry.is_sensitive { "hidden" } @else { code { (value) } } }
-            td.optional { @match entry.source { TOPIC_SOURCE => "this topic", 2..=4 => "the brokers", _ => span.muted { "default" } } }
+            td.optional {
+                @match entry.config_source {
+                    TOPIC_SOURCE => "this topic",
+                    source if BROKER_SOURCES.contains(&source) => "the brokers",
+                    _ => span.muted { "default" },
+                }
+            }
             td.number {
-                @if !entry.is_read_only {
-                    (visit.button("small", "Edit", "configure-topic", &[("topic", topic), ("key", key), ("current", value)]))
+                @if !entry.read_only {
+                    (visit.button("small", "Edit", "configure-topic", &subject))
                 }
             }
         }

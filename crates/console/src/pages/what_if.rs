@@ -29,18 +29,26 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
     };
     let racks: BTreeSet<&str> = cluster.nodes.values().filter_map(|node| node.rack.as_deref()).collect();
     let choice = |key, value: &str, label: String| {
+        let current = (visit.given.text(key) == value).then_some("page");
         html! {
-            a href=(url("/what-if", &[(key, value)])) aria-current=[(visit.given.text(key) == value).then_some("page")] { (label) }
+            a href=(url("/what-if", &[(key, value)])) aria-current=[current] {
+                (label)
+            }
         }
     };
     let impact = FailureImpact::of(cluster, &failing.iter().map(|node| node.id).collect());
     let (rows, pager) = Listing::new("/what-if", &visit.given, "").page(&impact.partitions);
-    let headings = html! { th { "Partition" } th { "Result" } th.optional { "ISR afterwards" } th.number.optional { "min.insync.replicas" } };
+    let headings = html! {
+        th { "Partition" } th { "Result" } th.optional { "ISR afterwards" } th.number.optional { "min.insync.replicas" }
+    };
     let title = format!("What if {subject} fails now?");
+    let subtitle = html! { "Computed from the current leaders and in-sync replicas. Nothing is changed." };
     let content = html! {
-        (widgets::heading(&title, html! { "Computed from the current leaders and in-sync replicas. Nothing is changed." }, html! {}))
+        (widgets::heading(&title, subtitle, html! {}))
         nav.tabs aria-label="What fails" {
-            @for node in cluster.nodes.values() { (choice("node", &node.id.to_string(), widgets::capitalized(&node.name()))) }
+            @for node in cluster.nodes.values() {
+                (choice("node", &node.id.to_string(), widgets::capitalized(&node.name())))
+            }
             @for rack in racks { (choice("rack", rack, format!("Rack {rack}"))) }
         }
         @if failing.is_empty() {
@@ -71,7 +79,10 @@ pub(crate) fn summary(impact: &FailureImpact) -> Markup {
             @if impact.voters == 0 {
                 li.warning { "The controller quorum is not visible to this user, and is assumed to survive." }
             } @else if impact.loses_quorum() {
-                li.bad { b { "The quorum would be lost" } ", with " (impact.voters_left) " of " (impact.voters) " voters: no leader could be elected." }
+                li.bad {
+                    b { "The quorum would be lost" }
+                    ", with " (impact.voters_left) " of " (impact.voters) " voters: no leader could be elected."
+                }
             } @else {
                 li.good {
                     b { "The quorum would survive" } ", with " (impact.voters_left) " of " (impact.voters) " voters"
@@ -79,11 +90,15 @@ pub(crate) fn summary(impact: &FailureImpact) -> Markup {
                 }
             }
             @for (effect, class, text) in effects {
-                @if let count @ 1.. = impact.count(effect) { li class=(class) { b { (counted(count, "partition")) } " " (text) } }
+                @if let count @ 1.. = impact.count(effect) {
+                    li class=(class) { b { (counted(count, "partition")) } " " (text) }
+                }
             }
             @if impact.partitions.is_empty() { li.good { "No partition would be affected." } }
             @if impact.partitions.iter().any(|partition| partition.min_isr.is_none()) {
-                li.warning { "The min.insync.replicas of some topics is not visible to this user, and is assumed to be 1." }
+                li.warning {
+                    "The min.insync.replicas of some topics is not visible to this user, and is assumed to be 1."
+                }
             }
         }
     }
@@ -102,7 +117,9 @@ fn row(partition: &AffectedPartition) -> Markup {
                     (PartitionEffect::SmallerIsr, _) => (badge(Tone::Neutral, "Smaller ISR")),
                 }
             }
-            td.optional { @if partition.isr.is_empty() { "empty" } @else { (comma_list(&partition.isr).replace(',', ", ")) } }
+            td.optional {
+                @if partition.isr.is_empty() { "empty" } @else { (comma_list(&partition.isr).replace(',', ", ")) }
+            }
             td.number.optional { (known(partition.min_isr.map(|count| count.to_string()))) }
         }
     }

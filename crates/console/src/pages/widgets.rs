@@ -81,7 +81,11 @@ pub(crate) fn omitted(total: usize, shown: usize, noun: &str) -> Markup {
 
 /// Shows the command that does the same as the page.
 pub(crate) fn command(text: &str) -> Markup {
-    html! { div.command { code { (text) } button.small type="button" data-copy=(text) aria-label="Copy the command" { "Copy" } } }
+    html! {
+        div.command {
+            code { (text) } button.small type="button" data-copy=(text) aria-label="Copy the command" { "Copy" }
+        }
+    }
 }
 
 pub(crate) fn heading(title: &str, subtitle: Markup, buttons: Markup) -> Markup {
@@ -107,7 +111,11 @@ pub(crate) fn field(label: &str, control: Markup) -> Markup {
 
 /// A table scrolls sideways where it does not fit, also with the keyboard.
 pub(crate) fn table(label: &str, headings: Markup, rows: Markup) -> Markup {
-    html! { div.table role="group" aria-label=(label) tabindex="0" { table { thead { tr { (headings) } } tbody { (rows) } } } }
+    html! {
+        div.table role="group" aria-label=(label) tabindex="0" {
+            table { thead { tr { (headings) } } tbody { (rows) } }
+        }
+    }
 }
 
 /// Shows values over time, with the periods of faults as shaded bands.
