@@ -59,3 +59,4 @@ function drawCharts() {
 }
 
 addEventListener("resize", drawCharts);
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", drawCharts);

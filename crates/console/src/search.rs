@@ -340,7 +340,7 @@ impl Scan {
             cursor.finish();
         }
         // A user lacks the permission for all partitions of a topic alike.
-        let subject = if is_retriable { cursor.tp.to_string() } else { cursor.tp.topic.to_string() };
+        let subject = if is_retriable { cursor.tp.to_string() } else { format!("The topic {}", cursor.tp.topic) };
         self.notice(format!("{subject} cannot be read: {reason}"));
     }
 }

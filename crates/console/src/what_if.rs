@@ -32,7 +32,7 @@ pub(crate) struct AffectedPartition {
 /// The consequences of a failure.
 #[derive(Debug)]
 pub(crate) struct FailureImpact {
-    /// The worst first.
+    /// Those that become unavailable first, and among each kind those of the internal topics last.
     pub(crate) partitions: Vec<AffectedPartition>,
     /// The number of voters, which is 0 if the user may not describe the quorum, and of those that would be left.
     pub(crate) voters: usize,
@@ -69,7 +69,7 @@ impl FailureImpact {
             let (is_internal, min_isr) = (topic.is_internal, topic.min_isr);
             impact.partitions.push(AffectedPartition { effect, is_internal, tp, loses_leader, isr, min_isr });
         }
-        impact.partitions.sort_by_key(|partition| (partition.effect, partition.is_internal));
+        impact.partitions.sort_by_key(|partition| (partition.effect >= PartitionEffect::NewLeader, partition.is_internal, partition.effect));
         impact
     }
 

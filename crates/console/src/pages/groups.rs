@@ -57,7 +57,7 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
         section.card {
             (listing.filter_form("Filter groups", html! {}))
             @if rows.is_empty() {
-                (listing.empty("group"))
+                (listing.empty("group", snapshot.at > 0 && snapshot.error.is_none()))
             } @else {
                 (table("Groups", headings, html! { @for (name, group) in rows { (group_row(&visit, name, group)) } }))
             }

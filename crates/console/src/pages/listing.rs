@@ -30,10 +30,11 @@ impl<'a> Listing<'a> {
     }
 
     /// Says why the list is empty.
-    pub(super) fn empty(&self, noun: &str) -> Markup {
-        widgets::empty(&match self.is_filtered() {
-            true => format!("No {noun} matches the filter."),
-            false => format!("There are no {noun}s that this user may see."),
+    pub(super) fn empty(&self, noun: &str, is_known: bool) -> Markup {
+        widgets::empty(&match (is_known, self.is_filtered()) {
+            (false, _) => format!("The {noun}s are not known yet."),
+            (true, true) => format!("No {noun} matches the filter."),
+            (true, false) => format!("There are no {noun}s that this user may see."),
         })
     }
 

@@ -57,13 +57,14 @@ fn tiles(visit: &Visit) -> Markup {
     let topics = || visit.cluster.topics.values().filter(|topic| !topic.is_internal);
     let bytes = topics().filter_map(|topic| topic.bytes).reduce(u64::saturating_add);
     let size = bytes.map_or("in the cluster".into(), |bytes| format::bytes(bytes) + " of records");
-    let rate = format::rate(topics().map(|topic| topic.rate).sum());
+    let count = known((visit.cluster.described_at > 0).then(|| number(topics().count())));
+    let rate = known(visit.cluster.is_reachable().then(|| format::rate(topics().map(|topic| topic.rate).sum())));
     html! {
         div.tiles {
             (brokers_tile(&visit.cluster))
             (quorum_tile(&visit.cluster))
             (partitions_tile(&visit.cluster))
-            (tile("Topics", &number(topics().count()), Tone::Neutral, html! { (size) }))
+            (tile("Topics", &count, Tone::Neutral, html! { (size) }))
             (tile("Records per second", &rate, Tone::Neutral, html! { "produced" }))
         }
     }

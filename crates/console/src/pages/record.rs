@@ -178,7 +178,7 @@ fn viewer(title: &str, part: Option<&Bytes>, download: Option<String>) -> Markup
         div.viewer {
             div.viewer-bar {
                 b { (title) }
-                span.muted { (format::bytes(bytes.len() as u64)) @if !is_readable { ", not UTF-8 text" } }
+                span.muted { (format::bytes(bytes.len() as u64)) @if !is_readable { ", binary" } }
                 div.segments {
                     @for (name, ..) in &views {
                         button.small type="button" data-view=(name) aria-pressed=(*name == first) { (name) }

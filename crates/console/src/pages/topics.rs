@@ -58,7 +58,7 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
         section.card {
             (listing.filter_form("Filter topics", internal))
             @if rows.is_empty() {
-                (listing.empty("topic"))
+                (listing.empty("topic", visit.cluster.described_at > 0))
             } @else {
                 (table("Topics", headings, html! { @for (name, topic) in rows { (topic_row(name, topic)) } }))
             }

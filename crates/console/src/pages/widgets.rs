@@ -135,5 +135,10 @@ pub(crate) fn sparkline(series: &TimeSeries<i64>) -> Markup {
         format!("{:.0},{:.0} ", 80.0 - age as f64 * step, 19.0 - 17.0 * *value as f64 / highest)
     };
     let points: String = values.iter().enumerate().map(point).collect();
-    html! { svg.sparkline viewBox="0 0 80 20" aria-hidden="true" { polyline points=(points) {} } }
+    html! {
+        svg.sparkline viewBox="0 0 80 20" aria-hidden="true" {
+            polygon points={ (points) "0,19 80,19" } {}
+            polyline points=(points) {}
+        }
+    }
 }
