@@ -69,7 +69,9 @@ impl FailureImpact {
             let (is_internal, min_isr) = (topic.is_internal, topic.min_isr);
             impact.partitions.push(AffectedPartition { effect, is_internal, tp, loses_leader, isr, min_isr });
         }
-        impact.partitions.sort_by_key(|partition| (partition.effect >= PartitionEffect::NewLeader, partition.is_internal, partition.effect));
+        impact.partitions.sort_by_key(|partition| {
+            (partition.effect >= PartitionEffect::NewLeader, partition.is_internal, partition.effect)
+        });
         impact
     }
 
