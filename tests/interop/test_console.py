@@ -148,7 +148,8 @@ def drive_topics(console, bootstrap):
     for fields, first in [
         ({"from": "oldest"}, '"A-0"'),
         ({"from": "time", "time": "2023-11-14T22:30:00"}, '"A-1000"'),
-        ({"from": "offset", "offset": 10, "partition": 1}, '"A-31"'),
+        ({"from": "newest", "text": '"A-77"'}, '"A-77"'),
+        ({"from": "offset", "offset": 10, "text": "", "partition": 1}, '"A-31"'),
         ({"from": "newest", "partition": "", "text": '"a-1\\d"', "regex": True, "ignore_case": True}, '"A-19"'),
     ]:
         console.search(**fields)
@@ -322,6 +323,11 @@ def test_console_answers_first_questions_within_four_clicks(start, visit):
     expect(console.records).to_have_count(1)
     expect(console.records).to_contain_text(re.compile(r"orders-1\s*347"))
 
+    # Without a quorum, the metadata goes on listing a failed broker as in sync.
+    cluster("cluster", "kill", 3)
+    console.open("/topic?name=payments")
+    expect(console.main.get_by_role("row").nth(1)).to_contain_text(re.compile("roker 3 is down, but still"))
+
 
 def test_console_lists_5000_topics_and_2000_groups(start, visit):
     cluster = start("-n", 1)
@@ -449,7 +455,7 @@ def test_console_needs_token_and_shows_denied_requests_in_place(start, serve, vi
     console.dialog.locator("[type=submit]").click()
     expect(console.dialog).to_contain_text("TOPIC_AUTHORIZATION_FAILED")
     console.open("/messages?text=in")
-    expect(console.main).to_contain_text("listed cannot be read: TOPIC_AUTHORIZATION_FAILED")
+    expect(console.main).to_contain_text("listed-0: not read: TOPIC_AUTHORIZATION_FAILED")
     expect(console.records.locator(".value")).to_have_text(["in orders"])
     console.audit("denied")
 

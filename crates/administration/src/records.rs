@@ -15,7 +15,10 @@ const REGEX_BYTES_MAX: usize = 1 << 20;
 
 /// Selects the records that have a text in their key, their value, or the key or the value of a header.
 #[derive(Clone, Debug)]
-pub struct RecordFilter(Pattern);
+pub struct RecordFilter {
+    pattern: Pattern,
+    is_regex: bool,
+}
 
 #[derive(Clone, Debug)]
 enum Pattern {
@@ -30,11 +33,11 @@ impl RecordFilter {
     /// One line that says why the regular expression is invalid.
     pub fn new(text: &str, is_regex: bool, ignores_case: bool) -> Result<Self, String> {
         if !is_regex && !ignores_case {
-            return Ok(Self(Pattern::Exact(Box::new(Finder::new(text).into_owned()))));
+            return Ok(Self { pattern: Pattern::Exact(Box::new(Finder::new(text).into_owned())), is_regex });
         }
         let pattern = if is_regex { text.to_owned() } else { regex::escape(text) };
         let built = RegexBuilder::new(&pattern).case_insensitive(ignores_case).size_limit(REGEX_BYTES_MAX).build();
-        built.map(|regex| Self(Pattern::Regex(regex))).map_err(|error| {
+        built.map(|regex| Self { pattern: Pattern::Regex(regex), is_regex }).map_err(|error| {
             let message = error.to_string();
             let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
             format!("invalid regular expression '{text}': {reason}")
@@ -43,7 +46,7 @@ impl RecordFilter {
 
     /// Returns the position of the first match in `bytes`.
     pub fn find(&self, bytes: &[u8]) -> Option<Range<usize>> {
-        match &self.0 {
+        match &self.pattern {
             Pattern::Exact(finder) => finder.find(bytes).map(|start| start..start + finder.needle().len()),
             Pattern::Regex(regex) => regex.find(bytes).map(|found| found.range()),
         }
@@ -55,10 +58,10 @@ impl RecordFilter {
         has(value) || has(key) || headers.iter().any(|it| has(Some(it.key.as_bytes())) || has(it.value.as_deref()))
     }
 
-    /// Returns false only if no record of this uncompressed batch matches, so that it need not be decoded.
-    pub fn may_match_in(&self, batch: &[u8]) -> bool {
-        // An anchor of a regular expression refers to one part of one record.
-        matches!(self.0, Pattern::Regex(_)) || self.find(batch).is_some()
+    /// Returns whether the search is for a plain text. A record can then match only if the bytes of its whole batch
+    /// do, whereas an anchor of a regular expression refers to one part of one record.
+    pub fn is_literal(&self) -> bool {
+        !self.is_regex
     }
 }
 
@@ -107,12 +110,6 @@ mod tests {
         assert!(["ke", "A-1", "trace", "T.9"].into_iter().all(|text| matches(text, false, false)));
         assert!(!matches("a-1", false, false) && matches("a-1", false, true) && !matches("k.y", false, true));
         assert!(matches("^k.y$", true, false) && !matches("key.*A", true, false));
-    }
-
-    #[test]
-    fn batch_is_skipped_only_without_exact_text() {
-        let may_match = |text, is_regex| RecordFilter::new(text, is_regex, false).unwrap().may_match_in(b"..key..");
-        assert!(may_match("key", false) && !may_match("other", false) && may_match("^key$", true));
     }
 
     #[test]

@@ -244,7 +244,7 @@ fn describe_change(before: Option<&GroupDescription>, after: &GroupDescription) 
     if before.state != after.state || !keeps_members || !keeps_partitions {
         return Some(format!("rebalance: {} with {members}", after.state));
     }
-    (before.coordinator != after.coordinator)
+    (before.coordinator != after.coordinator && !after.members.is_empty())
         .then(|| format!("moves to the coordinator on broker {}", after.coordinator))
 }
 

@@ -5,6 +5,7 @@
 //! growing size, each before the previous one. A partition that cannot be read gets a notice, and the others go on.
 //! Records of open and aborted transactions are included.
 
+mod notices;
 mod query;
 mod ranking;
 
@@ -19,13 +20,15 @@ use administration::{health::ProbePlan, records::RecordFilter};
 use bytes::{Buf, Bytes};
 use client::{ClientError, Compression, ConsumerRecord, ErrorCode, IsolationLevel, Offset, PartitionName, TopicId};
 use futures_util::future::join_all;
+use notices::ScanNotices;
 use protocol::{
+    compression::decompress,
     messages::{
         FetchRequest, FetchResponse, WireBrokerId,
         fetch_request::{FetchPartition, FetchTopic},
         topic_name,
     },
-    record_batch::{BatchError, BatchHeader, Record, batches, check_crc, records},
+    record_batch::{BatchError, BatchHeader, HEADER_BYTES, Record, batches, check_crc, records},
 };
 use runtime::{
     task,
@@ -40,7 +43,7 @@ use std::{
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a partition may fail, as during an election, before it gets a notice. A live tail keeps trying afterwards.
-const PATIENCE: Duration = Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(6);
 /// The pause after a round of fetches that got nothing.
 const IDLE_PAUSE: Duration = Duration::from_millis(200);
 /// The bytes that one round asks of all leaders together, and of one partition.
@@ -54,7 +57,6 @@ const BATCH_BYTES_MAX: usize = 32 << 20;
 const FETCH_VERSION: i16 = 12;
 const WINDOW_GROWTH: i64 = 4;
 const WINDOW_MAX: i64 = 1 << 20;
-const NOTICES_MAX: usize = 20;
 
 /// The progress in one partition.
 #[derive(Debug)]
@@ -108,7 +110,7 @@ pub(crate) struct Scan {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     /// What could not be read, and why.
-    pub(crate) notices: Vec<String>,
+    pub(crate) notices: ScanNotices,
 }
 
 impl Scan {
@@ -119,28 +121,14 @@ impl Scan {
         let ends = offsets::list(&brokers, &cluster, &query.partitions, LATEST, isolation).await;
         let time = if let ScanStart::Time(time) = query.start { time } else { EARLIEST };
         let starts = offsets::list(&brokers, &cluster, &query.partitions, time, isolation).await;
-        let (start, filter, cursors, fetched) = (query.start, query.filter.clone(), Vec::new(), VecDeque::new());
-        let notices = Vec::new();
-        let mut scan = Self {
-            monitor,
-            brokers,
-            start,
-            filter,
-            cursors,
-            fetched,
-            total: 0.0,
-            round: 0,
-            records: 0,
-            bytes: 0,
-            notices,
-        };
+        let (start, mut cursors, mut notices) = (query.start, Vec::new(), ScanNotices::default());
         for (tp, end) in ends {
             let known_end = cluster.partition(&tp).and_then(|partition| partition.end);
             let (first, end) = match (starts.get(&tp).cloned().unwrap_or(Ok(None)), end, known_end) {
                 (Ok(first), Ok(Some(end)), _) => (first.unwrap_or(end).0, end.0),
                 (.., Some(end)) if start == ScanStart::Live => (end.0, end.0),
                 (Err(reason), ..) | (_, Err(reason), _) => {
-                    scan.notice(format!("{tp} cannot be read: {reason}"));
+                    notices.add(&tp, format!("not read: {reason}"));
                     continue;
                 }
                 (Ok(_), Ok(None), _) => continue,
@@ -153,27 +141,16 @@ impl Scan {
                 ScanStart::Live => end..i64::MAX,
             };
             let floor = if start == ScanStart::Newest { first } else { window.start };
-            scan.cursors.push(Cursor { tp, next: window.start, window, floor, failing_since: None });
+            cursors.push(Cursor { tp, next: window.start, window, floor, failing_since: None });
         }
-        scan.total = scan.remaining();
-        scan
-    }
-
-    fn remaining(&self) -> f64 {
-        self.cursors.iter().map(|cursor| cursor.remaining() as f64).sum()
+        let total = cursors.iter().map(|cursor| cursor.remaining() as f64).sum();
+        let (filter, fetched) = (query.filter.clone(), VecDeque::new());
+        Self { monitor, brokers, start, filter, cursors, fetched, total, round: 0, records: 0, bytes: 0, notices }
     }
 
     /// Returns the share of the offsets that need not be read any more, from 0 to 1.
     pub(crate) fn progress(&self) -> f64 {
-        1.0 - self.remaining() / self.total.max(1.0)
-    }
-
-    fn notice(&mut self, text: String) {
-        if self.notices.len() < NOTICES_MAX && !self.notices.contains(&text) {
-            self.notices.push(text);
-        } else if self.notices.len() == NOTICES_MAX {
-            self.notices.push("further errors are not shown".to_owned());
-        }
+        1.0 - self.cursors.iter().map(|cursor| cursor.remaining() as f64).sum::<f64>() / self.total.max(1.0)
     }
 
     /// Stops reading a partition, because its remaining records rank below those that are kept. The rest of a window
@@ -205,7 +182,7 @@ impl Scan {
         let (header, batch) = match batches(&bytes).next() {
             Some(Ok(batch)) if next < self.cursors[index].window.end => batch,
             Some(Err(error)) => {
-                self.notice(format!("{tp} cannot be decoded from offset {next} on: {error}"));
+                self.notices.add(&tp, format!("the log cannot be decoded from offset {next} on: {error}"));
                 let cursor = &mut self.cursors[index];
                 cursor.next = cursor.window.end;
                 return Some((index, Vec::new()));
@@ -215,7 +192,7 @@ impl Scan {
         let wanted = next..self.cursors[index].window.end;
         let found = self.decode(&header, batch, &wanted).unwrap_or_else(|error| {
             let (first, last) = (header.base_offset, header.last_offset());
-            self.notice(format!("{tp}: the batch with offsets {first} to {last} cannot be decoded: {error}"));
+            self.notices.add(&tp, format!("the batch with offsets {first} to {last} cannot be decoded: {error}"));
             Vec::new()
         });
         self.cursors[index].next = header.next_offset().0.max(next.saturating_add(1));
@@ -233,8 +210,7 @@ impl Scan {
         let count = overlap.min(header.record_count.into()).max(0).unsigned_abs();
         self.records += count;
         self.bytes += batch.len() as u64 * count / u64::from(header.record_count.unsigned_abs()).max(1);
-        let is_plain = header.compression() == Some(Compression::None);
-        if is_plain && self.filter.as_ref().is_some_and(|filter| !filter.may_match_in(batch)) {
+        if self.filter.as_ref().is_some_and(|filter| cannot_match(filter, header, batch)) {
             return Ok(Vec::new());
         }
         let mut found = records(batch, BATCH_BYTES_MAX)?;
@@ -313,13 +289,13 @@ impl Scan {
                 continue;
             }
             let cursor = &mut self.cursors[index];
-            cursor.failing_since = None;
-            if !bytes.is_empty() {
-                self.fetched.push_back((index, bytes));
-            } else if self.start != ScanStart::Live && (has_room || high_watermark <= cursor.next) {
-                // Compaction or a truncation has removed the rest of the window.
-                cursor.next = cursor.window.end;
+            if bytes.is_empty() && self.start != ScanStart::Live && (has_room || high_watermark <= cursor.next) {
+                // The high watermark of a new leader is behind for a moment.
+                self.fail(index, "the log has become shorter since the search began", true);
+                continue;
             }
+            cursor.failing_since = None;
+            self.fetched.extend((!bytes.is_empty()).then_some((index, bytes)));
         }
     }
 
@@ -339,9 +315,17 @@ impl Scan {
         if !is_retriable || self.start != ScanStart::Live {
             cursor.finish();
         }
-        // A user lacks the permission for all partitions of a topic alike.
-        let subject = if is_retriable { cursor.tp.to_string() } else { format!("The topic {}", cursor.tp.topic) };
-        self.notice(format!("{subject} cannot be read: {reason}"));
+        self.notices.add(&cursor.tp, format!("not read: {reason}"));
+    }
+}
+
+/// Searches a batch as a whole, which is several times faster than to decode its records.
+fn cannot_match(filter: &RecordFilter, header: &BatchHeader, batch: &[u8]) -> bool {
+    let lacks_text = |bytes: &[u8]| filter.find(bytes).is_none();
+    match header.compression().filter(|_| filter.is_literal()) {
+        Some(Compression::None) => lacks_text(batch),
+        Some(codec) => decompress(codec, &batch[HEADER_BYTES..], BATCH_BYTES_MAX).is_ok_and(|it| lacks_text(&it)),
+        None => false,
     }
 }
 

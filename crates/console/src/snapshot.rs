@@ -3,7 +3,7 @@
 use crate::LocalObservation;
 use administration::{
     consumer_groups::PartitionLag,
-    health::{NodeState, Problem, is_under_replicated, leaderless},
+    health::{NodeState, Problem, leaderless},
 };
 use client::{
     BrokerId, Offset, PartitionName, TopicId,
@@ -83,6 +83,8 @@ pub(crate) struct TopicStatus {
 #[derive(Clone, Debug)]
 pub(crate) struct PartitionStatus {
     pub(crate) description: PartitionDescription,
+    /// The members of the ISR that are known to have failed. Without a controller they stay in it.
+    pub(crate) failed: Vec<BrokerId>,
     pub(crate) start: Option<Offset>,
     /// The high watermark.
     pub(crate) end: Option<Offset>,
@@ -165,13 +167,23 @@ impl NodeStatus {
 impl PartitionStatus {
     /// Returns the health, given the `min.insync.replicas` of the topic.
     pub(crate) fn state(&self, min_isr: Option<usize>) -> PartitionState {
-        let partition = &self.description;
-        match partition.leader {
+        let in_sync = self.description.isr.len() - self.failed.len();
+        match self.leader() {
             None => PartitionState::Offline,
-            Some(_) if !is_under_replicated(partition) => PartitionState::InSync,
-            Some(_) if min_isr.is_some_and(|needed| partition.isr.len() < needed) => PartitionState::BelowMinIsr,
+            Some(_) if in_sync >= self.description.replicas.len() => PartitionState::InSync,
+            Some(_) if min_isr.is_some_and(|needed| in_sync < needed) => PartitionState::BelowMinIsr,
             Some(_) => PartitionState::UnderReplicated,
         }
+    }
+
+    /// Returns the leader, unless it has failed.
+    pub(crate) fn leader(&self) -> Option<BrokerId> {
+        self.description.leader.filter(|id| !self.failed.contains(id))
+    }
+
+    /// Returns whether a replica follows a leader, or is the leader.
+    pub(crate) fn is_in_sync(&self, id: BrokerId) -> bool {
+        self.description.leader.is_some() && self.description.isr.contains(&id) && !self.failed.contains(&id)
     }
 
     /// Returns the size of the leader's log.
@@ -253,10 +265,14 @@ impl ClusterSnapshot {
                     format!("broker {id} is running, but its log is {bytes} bytes shorter than the leader's")
                 }
                 (NodeCondition::Running, _) => format!("broker {id} is running, but has not caught up with the leader"),
+                (condition, _) if partition.failed.contains(id) => {
+                    let role = if described.leader == Some(*id) { "the leader" } else { "in the ISR" };
+                    format!("broker {id} is {}, but still {role}", condition.words())
+                }
                 (condition, _) => format!("broker {id} is {}", condition.words()),
             }
         };
-        let missing = described.replicas.iter().filter(|id| described.leader.is_none() || !described.isr.contains(id));
+        let missing = described.replicas.iter().filter(|id| !partition.is_in_sync(**id));
         let reasons: Vec<String> = missing.map(of_replica).chain(leaderless::advise(topic, described)).collect();
         reasons.join("; ")
     }

@@ -27,6 +27,8 @@ pub(crate) const RATE: u32 = 120;
 /// The header with the run and the number of a record. Other records in the topic are ignored.
 const HEADER: &str = "sample";
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// A paused leader holds a request until this timeout.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The switch of the sample traffic, and what its last run has measured.
@@ -108,7 +110,7 @@ impl SampleTraffic {
         let mut options = monitor.client_options();
         // The supervisor's client id is exempt from faults.
         options.connection.client_id = "gregor-sample".to_owned();
-        options.connection.request_timeout = TIMEOUT;
+        options.connection.request_timeout = REQUEST_TIMEOUT;
         let cluster = Cluster::new(options.clone());
         let brokers = monitor.cluster().nodes.values().filter(|node| node.is_broker && !node.is_fenced).count();
         let verifier = Box::pin(prepare(&cluster, brokers.clamp(1, 3) as i16)).await.map_err(|it| it.to_string())?;
@@ -155,9 +157,8 @@ async fn prepare(cluster: &Cluster, replicas: i16) -> Result<Consumer, client::C
     Ok(verifier)
 }
 
-/// A paused leader holds a fetch until this timeout.
 fn consumer_options() -> ConsumerOptions {
-    ConsumerOptions { request_timeout: TIMEOUT, ..ConsumerOptions::default() }
+    ConsumerOptions { request_timeout: REQUEST_TIMEOUT, ..ConsumerOptions::default() }
 }
 
 struct Clients {
@@ -168,7 +169,7 @@ struct Clients {
 
 impl Clients {
     async fn run(self, cluster: Cluster, verifier: Consumer, group_cluster: Cluster, stop: Shutdown) {
-        let options = ProducerOptions { request_timeout: TIMEOUT, ..ProducerOptions::default() };
+        let options = ProducerOptions { request_timeout: REQUEST_TIMEOUT, ..ProducerOptions::default() };
         let (producer, mut writers) = (Producer::new(cluster, options), Vec::new());
         for partition in 0..PARTITIONS {
             writers.push(Box::pin(self.produce(&producer, partition)));

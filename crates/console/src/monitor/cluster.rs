@@ -219,13 +219,20 @@ fn topics_of(metadata: &MetadataResponse, before: &ClusterSnapshot) -> Topics {
         let (Some(name), topic_id) = (&topic.name, TopicId(topic.topic_id)) else { continue };
         let known = before.topics.get(name.as_str()).filter(|known| known.topic_id == topic_id);
         let partition = |partition: &MetadataResponsePartition| {
-            let description = describe_partition(partition);
+            let (description, failed) = (describe_partition(partition), Vec::new());
             let Some(known) = known.and_then(|known| known.partitions.get(partition.partition_index as usize)) else {
-                return PartitionStatus { description, start: None, end: None, sizes: BTreeMap::new(), rate: 0.0 };
+                return PartitionStatus {
+                    description,
+                    failed,
+                    start: None,
+                    end: None,
+                    sizes: BTreeMap::new(),
+                    rate: 0.0,
+                };
             };
             let mut sizes = known.sizes.clone();
             sizes.retain(|id, _| description.replicas.contains(id));
-            PartitionStatus { description, sizes, ..*known }
+            PartitionStatus { description, failed, sizes, ..*known }
         };
         let mut partitions: Vec<PartitionStatus> = topic.partitions.iter().map(partition).collect();
         partitions.sort_by_key(|partition| partition.description.partition);
@@ -241,6 +248,10 @@ fn topics_of(metadata: &MetadataResponse, before: &ClusterSnapshot) -> Topics {
 /// Computes the sums of the topics and the nodes, and gives the topics to the survey, which finds their problems.
 fn sum_up(cluster: &mut ClusterSnapshot, health: &mut ClusterHealth) {
     for (name, topic) in Arc::make_mut(&mut cluster.topics) {
+        let has_failed = |id: &&BrokerId| cluster.nodes.get(&id.0).is_some_and(|node| !node.takes_part());
+        for partition in &mut topic.partitions {
+            partition.failed = partition.description.isr.iter().filter(has_failed).copied().collect();
+        }
         topic.sum_up();
         for (id, bytes) in topic.partitions.iter().flat_map(|partition| &partition.sizes) {
             cluster

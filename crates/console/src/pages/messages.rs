@@ -220,7 +220,7 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
         let data = json!({
             "hits": hits, "progress": scan.progress(), "done": next.is_none(), "full": ranking.is_full(),
             "status": status(query, &scan, ranking.count(), next.is_none().then(|| started_at.elapsed())),
-            "notices": html! { @for notice in &scan.notices { div.notice.bad { (notice) } } }.0,
+            "notices": html! { @for notice in scan.notices.lines() { div.notice.bad { (notice) } } }.0,
         });
         if chunks.send(Ok(event(&data))).await.is_err() || next.is_none() {
             return;
@@ -275,5 +275,5 @@ async fn write_lines(mut scan: Scan, chunks: &Chunks) -> io::Result<String> {
             }
         }
     }
-    scan.notices.pop().map_or(Ok(lines), |notice| Err(io::Error::other(notice)))
+    scan.notices.lines().next().map_or(Ok(lines), |notice| Err(io::Error::other(notice)))
 }

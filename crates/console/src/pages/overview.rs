@@ -108,7 +108,7 @@ fn partitions_tile(cluster: &ClusterSnapshot) -> Markup {
         all += topic.partitions.len();
         for partition in topic.partitions.iter().filter(|_| topic.state != PartitionState::InSync) {
             out_of_sync += usize::from(partition.state(topic.min_isr) != PartitionState::InSync);
-            offline += usize::from(partition.description.leader.is_none());
+            offline += usize::from(partition.leader().is_none());
         }
     }
     let detail = html! { @if cluster.is_reachable() { (number(offline)) " offline" } @else { "unknown" } };

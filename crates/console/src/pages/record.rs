@@ -102,7 +102,7 @@ async fn find(visit: &Visit) -> Result<ConsumerRecord, String> {
     {
         first = batch.into_iter().next();
     }
-    let gone = || scan.notices.pop().unwrap_or_else(|| format!("the log has no record at offset {offset}"));
+    let gone = || scan.notices.lines().next().unwrap_or_else(|| format!("the log has no record at offset {offset}"));
     first.filter(|record| record.offset == offset).ok_or_else(gone)
 }
 

@@ -178,8 +178,8 @@ fn partition_row(visit: &Visit, name: &str, topic: &TopicStatus, partition: &Par
             }
             td.replicas {
                 @for id in &described.replicas {
-                    @let is_leader = described.leader == Some(*id);
-                    @let is_out = !described.isr.contains(id) || described.leader.is_none();
+                    @let is_leader = partition.leader() == Some(*id);
+                    @let is_out = !partition.is_in_sync(*id);
                     span.replica.leader[is_leader].out[is_out] {
                         (id) span.spoken {
                             @if is_leader { " leads " } @else if is_out { " is not in sync " } @else { " is in sync " }

@@ -127,7 +127,7 @@ pub(crate) fn chart(label: &str, series: impl Iterator<Item = (i64, f64)>, bands
 
 /// Shows the shape of the last values.
 pub(crate) fn sparkline(series: &TimeSeries<i64>) -> Markup {
-    const POINTS: usize = 60;
+    const POINTS: usize = 30;
     let values: Vec<i64> = series.iter().rev().take(POINTS).map(|(_, value)| *value).collect();
     let highest = values.iter().copied().max().unwrap_or(0).max(1) as f64;
     let step = 80.0 / values.len().saturating_sub(1).max(1) as f64;

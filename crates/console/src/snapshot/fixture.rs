@@ -18,6 +18,7 @@ pub(crate) fn cluster(at: i64, isrs: &[&[i32]]) -> ClusterSnapshot {
             last_known_eligible_leader_replicas: None,
             offline_replicas: Vec::new(),
         },
+        failed: Vec::new(),
         start: Some(Offset(0)),
         end: Some(Offset(at)),
         sizes: BTreeMap::new(),

@@ -1,0 +1,39 @@
+//! Pure. What a search could not read, with one line for each reason.
+
+use client::PartitionName;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most reasons that are kept, and the most partitions that the line of one names.
+const REASONS_MAX: usize = 10;
+const EXAMPLES_MAX: usize = 3;
+
+/// The partitions that each reason applies to.
+#[derive(Debug, Default)]
+pub(crate) struct ScanNotices {
+    partitions: BTreeMap<String, BTreeSet<PartitionName>>,
+    is_incomplete: bool,
+}
+
+impl ScanNotices {
+    pub(super) fn add(&mut self, tp: &PartitionName, reason: String) {
+        if self.partitions.len() < REASONS_MAX || self.partitions.contains_key(&reason) {
+            self.partitions.entry(reason).or_default().insert(tp.clone());
+        } else {
+            self.is_incomplete = true;
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
+        let line = |(reason, partitions): (&String, &BTreeSet<PartitionName>)| {
+            let names: Vec<String> = partitions.iter().take(EXAMPLES_MAX).map(ToString::to_string).collect();
+            let others = partitions.len() - names.len();
+            let more = if others > 0 { format!(" and {others} more") } else { String::new() };
+            format!("{}{more}: {reason}", names.join(", "))
+        };
+        self.partitions.iter().map(line).chain(self.is_incomplete.then(|| "Further errors are not shown.".to_owned()))
+    }
+}
