@@ -9,6 +9,7 @@ use std::{process::ExitCode, sync::LazyLock};
 
 mod acl;
 mod bootstrap;
+mod broker;
 mod cluster;
 mod completion;
 mod config;
@@ -57,6 +58,7 @@ enum Command {
     Server(server::ServerArgs),
     Storage(storage::StorageArgs),
     Cluster(cluster::ClusterArgs),
+    Broker(broker::BrokerArgs),
     Topic(topic::TopicArgs),
     Config(config::ConfigArgs),
     Produce(produce::ProduceArgs),
@@ -164,6 +166,7 @@ pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
         Some(Command::Server(command)) => command.run(log_options),
         Some(Command::Storage(command)) => command.run(),
         Some(Command::Cluster(command)) => command.run(),
+        Some(Command::Broker(command)) => command.run(),
         Some(Command::Topic(command)) => command.run(),
         Some(Command::Config(command)) => command.run(),
         Some(Command::Produce(command)) => command.run(),

@@ -1,0 +1,314 @@
+//! Carries out a plan of `gregor broker`, a few reassignments at a time.
+//!
+//! All state is in the cluster, so a run continues an interrupted one by planning again. For the same reason it cannot
+//! distinguish that run's reassignments from those of other tools: it waits for all, and throttles all.
+
+use super::{
+    calls::{self, Reassignment, Reassignments, retry},
+    plan::PartitionMove,
+    report::{brokers_named, format_bytes},
+    survey::{self, PlacementGoal, PlacementSurvey},
+    throttle::ReplicationThrottle,
+};
+use crate::{
+    logging::announce,
+    output::{CliError, count},
+    session::{Session, WaitNotice},
+};
+use client::{BrokerId, ClientError, ErrorCode, PartitionName, admin::ElectionType};
+use runtime::time;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use tracing::Level;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The maximum number of partitions in one request to the controller.
+const BATCH_MAX: usize = 500;
+/// The maximum number of plans in one run. A further plan covers the topics that were created or changed meanwhile.
+const PLANS_MAX: usize = 5;
+/// Once data moves, the command outlasts any outage.
+const FOREVER: Duration = Duration::MAX;
+
+/// One run of `drain` or `rebalance`.
+pub struct ReplicaMover<'a> {
+    session: &'a Session,
+    goal: &'a PlacementGoal,
+    /// The maximum number of replicas that one broker copies at a time.
+    concurrency: usize,
+    throttle: ReplicationThrottle,
+    /// The moves that the controller has accepted.
+    pub started: Vec<PartitionMove>,
+    /// Why a move of the current plan was left out.
+    obstacle: Option<String>,
+}
+
+impl<'a> ReplicaMover<'a> {
+    /// Prepares a run, and changes nothing yet.
+    pub fn new(
+        session: &'a Session,
+        goal: &'a PlacementGoal,
+        concurrency: usize,
+        throttle: ReplicationThrottle,
+    ) -> Self {
+        Self { session, goal, concurrency, throttle, started: Vec::new(), obstacle: None }
+    }
+
+    /// Executes the plan, and further ones until the goal is reached. Then elects the preferred leaders and removes
+    /// the throttle. Returns the final placement.
+    ///
+    /// # Errors
+    /// The cluster refuses a request, or a partition cannot move. Call [`Self::abandon`] afterwards.
+    pub async fn run(
+        &mut self,
+        first: &PlacementSurvey,
+        moves: Vec<PartitionMove>,
+    ) -> Result<PlacementSurvey, CliError> {
+        let session = self.session;
+        self.execute(first, moves).await?;
+        let mut plans = 1;
+        loop {
+            // The brokers learn of the last reassignment a moment after the controller.
+            time::sleep(POLL_INTERVAL).await;
+            let survey = retry(FOREVER, async || PlacementSurvey::take(session).await).await?;
+            let planned = survey.plan(self.goal);
+            let Err(unfinished) = self.check_finished(&survey, &planned) else {
+                retry(FOREVER, async || elect_preferred(session, &survey).await).await?;
+                retry(FOREVER, async || self.throttle.remove(session).await).await?;
+                return Ok(survey);
+            };
+            if plans == PLANS_MAX {
+                retry(FOREVER, async || elect_preferred(session, &survey).await).await?;
+                return Err(CliError::new(unfinished));
+            }
+            plans += 1;
+            self.execute(&survey, planned.unwrap_or_default()).await?;
+        }
+    }
+
+    /// Removes the throttle, except from the reassignments that continue. Returns a sentence about those, if any.
+    pub async fn abandon(&mut self) -> Result<Option<String>, ClientError> {
+        let running = self.throttle.release(self.session).await?;
+        let throttled = if self.throttle.rate.is_some() { ", throttled" } else { "" };
+        Ok((running > 0).then(|| format!("the cluster continues with {}{throttled}", count(running, "reassignment"))))
+    }
+
+    fn check_finished(
+        &self,
+        survey: &PlacementSurvey,
+        planned: &Result<Vec<PartitionMove>, CliError>,
+    ) -> Result<(), String> {
+        let remaining = planned.as_ref().map_err(ToString::to_string)?.len() + survey.running.len();
+        if remaining > 0 {
+            let cause = self.obstacle.as_deref().unwrap_or("the topics keep changing, so run the command again");
+            return Err(format!("{} did not move: {cause}", count(remaining, "partition")));
+        }
+        match self.goal.drained.iter().find_map(|id| Some((id, survey.unknown_log(*id)?))) {
+            Some((id, tp)) => Err(format!(
+                "broker {id} still has a log of {tp}, which the metadata omits: check that you may describe all topics"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns when each move is complete or left out, and no reassignment is in progress.
+    async fn execute(&mut self, survey: &PlacementSurvey, mut pending: Vec<PartitionMove>) -> Result<(), ClientError> {
+        let (session, total) = (self.session, pending.len() + survey.running.len());
+        self.obstacle = None;
+        let mut limited = BTreeSet::new();
+        let (mut reported_at, mut notice) = (time::now(), WaitNotice::default());
+        if total == 0 {
+            return Ok(());
+        }
+        loop {
+            let step = async || {
+                let brokers = calls::brokers(session).await?.into_iter();
+                let live: BTreeSet<BrokerId> = brokers.filter(|(_, broker)| broker.is_live).map(|(id, _)| id).collect();
+                for id in &live - &limited {
+                    self.throttle.limit(session, id).await?;
+                    limited.insert(id);
+                }
+                Ok::<_, ClientError>((self.advance(survey, &mut pending, &live).await?, live))
+            };
+            let (running, live) = retry(FOREVER, step).await?;
+            if pending.is_empty() && running.is_empty() {
+                return Ok(());
+            }
+            let down = awaited_brokers(&pending, &running, &live);
+            if down.is_empty() {
+                notice = WaitNotice::default();
+            } else {
+                let down = brokers_named(&down);
+                notice.show(format!("some partitions cannot move without {down}: start it, or interrupt and drain it"));
+            }
+            if reported_at.elapsed() >= PROGRESS_INTERVAL {
+                let (done, active) = (total.saturating_sub(pending.len() + running.len()), running.len());
+                let left = format_bytes(bytes_left(session, survey, &pending, &running, &live).await);
+                announce(Level::INFO, &format!("{done} of {total} partitions done, {active} in progress, {left} left"));
+                reported_at = time::now();
+            }
+            time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Starts the moves for which there is room, and returns the reassignments in progress. It is safe to repeat.
+    async fn advance(
+        &mut self,
+        survey: &PlacementSurvey,
+        pending: &mut Vec<PartitionMove>,
+        live: &BTreeSet<BrokerId>,
+    ) -> Result<Reassignments, ClientError> {
+        let mut running = calls::reassignments(self.session).await?;
+        let selected = select(pending, &running, &(live - &self.goal.drained), &self.goal.drained, self.concurrency);
+        let topics: BTreeSet<String> = selected.iter().map(|change| change.tp.topic.to_string()).collect();
+        let described = survey::describe(self.session, &Vec::from_iter(topics)).await?;
+        let mut batch = Vec::new();
+        for change in selected.iter().copied() {
+            let Some((topic_id, now)) = described.get(&change.tp) else { continue };
+            let current = running.get(&change.tp);
+            let is_same_topic = survey.partitions.get(&change.tp).is_some_and(|(planned, _)| planned == topic_id);
+            if !is_same_topic || *current.map_or(&now.replicas, |current| &current.target) != change.from {
+                continue;
+            }
+            if now.leader.is_none() {
+                let tp = &change.tp;
+                self.obstacle = Some(format!("{tp} has no leader; `gregor topic describe {}` shows why", tp.topic));
+                continue;
+            }
+            let sources = current.map_or(&change.from, |current| &current.sources).clone();
+            running.insert(change.tp.clone(), Reassignment { sources, target: change.to.clone() });
+            batch.push(change.clone());
+        }
+        let handled: BTreeSet<PartitionName> = selected.into_iter().map(|change| change.tp.clone()).collect();
+        // The throttle precedes the reassignments in the metadata log, so no broker copies without it.
+        self.throttle.cover(self.session, &running).await?;
+        if !batch.is_empty() {
+            let rejected = calls::reassign(self.session, &batch).await?;
+            if let Some((tp, error)) = rejected.first_key_value() {
+                self.obstacle = Some(format!("the controller rejected {tp}: {error}"));
+            }
+            self.started.extend(batch.into_iter().filter(|change| !rejected.contains_key(&change.tp)));
+        }
+        pending.retain(|change| !handled.contains(&change.tp));
+        Ok(running)
+    }
+}
+
+/// Returns the moves that can start now. A move waits for a reassignment of its partition, unless that leads to a
+/// drained broker: such a one may never complete, so the move replaces it.
+fn select<'a>(
+    pending: &'a [PartitionMove],
+    running: &Reassignments,
+    usable: &BTreeSet<BrokerId>,
+    drained: &BTreeSet<BrokerId>,
+    concurrency: usize,
+) -> Vec<&'a PartitionMove> {
+    let is_usable = |replicas: &[BrokerId]| replicas.iter().all(|id| usable.contains(id));
+    let mut copying: BTreeMap<BrokerId, usize> = BTreeMap::new();
+    // A reassignment that is stuck or about to be replaced must not hold up the others.
+    for id in running.values().filter(|current| is_usable(&current.target)).flat_map(Reassignment::adding) {
+        *copying.entry(id).or_default() += 1;
+    }
+    let mut selected = Vec::new();
+    for change in pending {
+        let is_free =
+            running.get(&change.tp).is_none_or(|current| current.target.iter().any(|id| drained.contains(id)));
+        let has_room = change.adding().all(|id| copying.get(&id).is_none_or(|replicas| *replicas < concurrency));
+        if is_free && has_room && is_usable(&change.to) && selected.len() < BATCH_MAX {
+            change.adding().for_each(|id| *copying.entry(id).or_default() += 1);
+            selected.push(change);
+        }
+    }
+    selected
+}
+
+/// Returns the brokers that are down, and that a move leads to or that have the only copies of its partition.
+fn awaited_brokers(
+    pending: &[PartitionMove],
+    running: &Reassignments,
+    live: &BTreeSet<BrokerId>,
+) -> BTreeSet<BrokerId> {
+    let targets = pending.iter().map(|change| &change.to).chain(running.values().map(|current| &current.target));
+    let sources = running.values().map(|current| &current.sources);
+    let lost = sources.filter(|sources| !sources.iter().any(|id| live.contains(id)));
+    targets.chain(lost).flatten().copied().filter(|id| !live.contains(id)).collect()
+}
+
+/// Estimates the bytes that are still to be copied, from the sizes at the time of the plan.
+async fn bytes_left(
+    session: &Session,
+    survey: &PlacementSurvey,
+    pending: &[PartitionMove],
+    running: &Reassignments,
+    live: &BTreeSet<BrokerId>,
+) -> u64 {
+    let mut copying: BTreeMap<BrokerId, Vec<&PartitionName>> = BTreeMap::new();
+    for (tp, reassignment) in running {
+        reassignment.adding().for_each(|id| copying.entry(id).or_default().push(tp));
+    }
+    let mut left: u64 = pending.iter().map(|change| survey.bytes_to_copy(change)).sum();
+    for (id, partitions) in copying {
+        let mut copied = BTreeMap::new();
+        if live.contains(&id) {
+            copied = calls::log_sizes(session, id, Some(partitions.as_slice())).await.unwrap_or_default();
+        }
+        for tp in partitions {
+            left += survey.size(tp).saturating_sub(copied.get(tp).copied().unwrap_or_default());
+        }
+    }
+    left
+}
+
+/// Elects the preferred leaders: a reassignment leaves the leadership where it is if that replica stays. It covers all
+/// partitions, because those of an interrupted run are not known.
+async fn elect_preferred(session: &Session, survey: &PlacementSurvey) -> Result<(), ClientError> {
+    let misled = survey.partitions.iter().filter(|(_, (_, now))| now.leader != now.replicas.first().copied());
+    let misled: Vec<PartitionName> = misled.map(|(tp, _)| tp.clone()).collect();
+    let is_harmless = |error: &ClientError| {
+        matches!(error.code(), Some(ErrorCode::ElectionNotNeeded | ErrorCode::UnknownTopicOrPartition))
+    };
+    let mut failed = Vec::new();
+    for chunk in misled.chunks(BATCH_MAX) {
+        let outcomes = session.admin.elect_leaders(ElectionType::Preferred, chunk).await?.into_iter();
+        failed.extend(outcomes.filter_map(|(tp, outcome)| Some((tp, outcome.err().filter(|it| !is_harmless(it))?))));
+    }
+    if let Some((tp, error)) = failed.first() {
+        let partitions = count(failed.len(), "partition");
+        announce(Level::WARN, &format!("cannot elect the preferred leader of {partitions}, such as {tp}: {error}"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use client::PartitionIndex;
+
+    fn change(index: i32, from: [i32; 2], to: [i32; 2]) -> PartitionMove {
+        let tp = PartitionName::new("orders", PartitionIndex(index));
+        PartitionMove { tp, from: from.map(BrokerId).into(), to: to.map(BrokerId).into() }
+    }
+
+    /// Selects with room for two replicas on each of the brokers 1 to 3, while broker 4 is drained and 5 is down.
+    fn selected(pending: &[PartitionMove], running: &[PartitionMove]) -> Vec<i32> {
+        let running = running.iter().cloned().map(|it| (it.tp, Reassignment { sources: it.from, target: it.to }));
+        let (usable, drained) = ([1, 2, 3].map(BrokerId).into(), [BrokerId(4)].into());
+        select(pending, &running.collect(), &usable, &drained, 2).iter().map(|it| it.tp.partition.0).collect()
+    }
+
+    #[test]
+    fn select_limits_copies_per_broker_including_those_in_progress() {
+        let pending = [(0, [1, 2]), (1, [1, 2]), (2, [1, 3]), (3, [1, 5])].map(|(index, to)| change(index, [1, 4], to));
+        assert_eq!(selected(&pending, &[]), [0, 1, 2]);
+        assert_eq!(selected(&pending, &[change(9, [1, 3], [1, 2])]), [0, 2]);
+        assert_eq!(selected(&pending, &[change(8, [1, 3], [5, 2]), change(9, [1, 3], [4, 2])]), [0, 1, 2]);
+    }
+
+    #[test]
+    fn select_replaces_reassignment_only_if_it_leads_to_drained_broker() {
+        let running = [change(0, [1, 2], [1, 3]), change(1, [1, 2], [1, 4])];
+        assert_eq!(selected(&[change(0, [1, 3], [3, 1]), change(1, [1, 4], [1, 3])], &running), [1]);
+    }
+}

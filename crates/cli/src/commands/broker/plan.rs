@@ -1,0 +1,303 @@
+//! Pure. Plans the partition reassignments that drain brokers or even out a cluster.
+//!
+//! The goals are, in this order: no replica on a drained broker; the replicas of each partition spread over the racks
+//! as evenly as possible; equal replica counts; equal counts of preferred leaders. A replica moves only for one of
+//! them. Sizes and traffic play no part, but each topic contributes to the moves in proportion to its partitions.
+//!
+//! Counts are evened out along augmenting paths, as in a flow network: the fullest broker passes one replica to the
+//! emptiest that it can reach, if necessary through others. The permitted replica sets of a partition are the bases of
+//! a matroid, so the counts are optimal once no such path remains. The cost is about replicas times brokers.
+
+use client::{BrokerId, PartitionName};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The replicas of each partition, preferred leader first.
+pub type ReplicaAssignment = BTreeMap<PartitionName, Vec<BrokerId>>;
+
+/// The replicas that a plan may move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlanScope {
+    /// Those on drained brokers. Other partitions also keep their preferred leaders.
+    Drained,
+    /// Any replica.
+    All,
+}
+
+/// A change of the replicas of one partition, or only of their order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionMove {
+    /// The partition that changes.
+    pub tp: PartitionName,
+    /// The replicas on which the plan is based.
+    pub from: Vec<BrokerId>,
+    /// As many replicas, preferred leader first.
+    pub to: Vec<BrokerId>,
+}
+
+impl PartitionMove {
+    /// Returns the brokers that must copy the partition.
+    pub fn adding(&self) -> impl Iterator<Item = BrokerId> {
+        self.to.iter().copied().filter(|id| !self.from.contains(id))
+    }
+}
+
+/// A partition has more replicas than there are brokers to hold them.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{tp} has a replication factor of {replicas}, but {brokers} of the brokers would remain: add a broker first")]
+pub struct TooFewBrokers {
+    tp: PartitionName,
+    replicas: usize,
+    brokers: usize,
+}
+
+/// Returns the moves that leave replicas only on the brokers in `racks`. Brokers without a rack count as one rack, as
+/// in Kafka's `StripedReplicaPlacer`. The topics are interleaved in the result.
+///
+/// # Errors
+/// A replication factor exceeds the number of those brokers.
+pub fn plan(
+    racks: &BTreeMap<BrokerId, Option<String>>,
+    assignment: &ReplicaAssignment,
+    scope: PlanScope,
+) -> Result<Vec<PartitionMove>, TooFewBrokers> {
+    if let Some((tp, replicas)) = assignment.iter().find(|(_, replicas)| replicas.len() > racks.len()) {
+        return Err(TooFewBrokers { tp: tp.clone(), replicas: replicas.len(), brokers: racks.len() });
+    }
+    let (ids, partitions) = (racks.keys().copied().collect::<Vec<_>>(), interleave(assignment));
+    let positions = |replicas: &[BrokerId]| replicas.iter().map(|id| ids.binary_search(id).ok()).collect();
+    let original: Vec<Vec<Option<usize>>> = partitions.iter().map(|(_, replicas)| positions(replicas)).collect();
+    let mut layout = Layout {
+        racks: racks.values().map(|rack| racks.values().take_while(|other| *other != rack).count()).collect(),
+        replicas: original.iter().map(|replicas| replicas.iter().flatten().copied().collect()).collect(),
+        original,
+        scope,
+    };
+    layout.place();
+    for unit in [Unit::Replica, Unit::Leader] {
+        let mut balancer = Balancer::new(&mut layout, unit);
+        balancer.level(FREE);
+        balancer.level(PAID);
+    }
+    let changes = partitions.into_iter().zip(layout.replicas).filter_map(|((tp, from), to)| {
+        let to: Vec<BrokerId> = to.into_iter().map(|broker| ids[broker]).collect();
+        (to != *from).then(|| PartitionMove { tp: tp.clone(), from: from.clone(), to })
+    });
+    Ok(changes.collect())
+}
+
+/// Orders the partitions so that every range of them has its share of each topic.
+fn interleave(assignment: &ReplicaAssignment) -> Vec<(&PartitionName, &Vec<BrokerId>)> {
+    /// Multiples of the golden ratio are spread evenly, so small topics do not gather in one place.
+    const GOLDEN_RATIO: u64 = 0x9E37_79B9;
+    let by_name: Vec<_> = assignment.iter().collect();
+    let mut keyed = Vec::with_capacity(by_name.len());
+    for (number, topic) in (0u64..).zip(by_name.chunk_by(|one, other| one.0.topic == other.0.topic)) {
+        let phase = number.wrapping_mul(GOLDEN_RATIO) % (1 << 32);
+        keyed.extend((0u64..).zip(topic).map(|(index, entry)| (((index << 32) + phase) / topic.len() as u64, *entry)));
+    }
+    keyed.sort_by_key(|(key, _)| *key);
+    keyed.into_iter().map(|(_, entry)| entry).collect()
+}
+
+/// What is counted on each broker.
+#[derive(Clone, Copy)]
+enum Unit {
+    Replica,
+    Leader,
+}
+
+/// The price of passing on a replica or a leadership that the plan already moves.
+const FREE: usize = 0;
+/// The price of passing on one that would otherwise stay.
+const PAID: usize = 1;
+
+/// An assignment under construction. Brokers, racks and partitions are positions.
+struct Layout {
+    /// The rack of each broker.
+    racks: Vec<usize>,
+    /// The replicas before the plan, with `None` for a drained broker.
+    original: Vec<Vec<Option<usize>>>,
+    replicas: Vec<Vec<usize>>,
+    scope: PlanScope,
+}
+
+impl Layout {
+    /// Replaces the replicas on drained brokers and, if the scope permits, those that crowd a rack.
+    fn place(&mut self) {
+        let mut loads = vec![0usize; self.racks.len()];
+        self.replicas.iter().flatten().for_each(|broker| loads[*broker] += 1);
+        for partition in 0..self.replicas.len() {
+            for position in 0..self.original[partition].len() {
+                if self.original[partition][position].is_none() {
+                    let broker = self.best_addition(partition, &loads).expect("there are enough brokers");
+                    self.replicas[partition].insert(position, broker);
+                    loads[broker] += 1;
+                }
+            }
+            while self.scope == PlanScope::All
+                && let Some(to) = self.best_addition(partition, &loads)
+                && let Some(from) = self.best_removal(partition, &loads)
+                && self.in_rack_of(partition, to) + 1 < self.in_rack_of(partition, from)
+            {
+                self.pass(Unit::Replica, partition, from, to);
+                loads[from] -= 1;
+                loads[to] += 1;
+            }
+        }
+    }
+
+    fn best_addition(&self, partition: usize, loads: &[usize]) -> Option<usize> {
+        let others = (0..self.racks.len()).filter(|broker| !self.replicas[partition].contains(broker));
+        others.min_by_key(|broker| (self.in_rack_of(partition, *broker), loads[*broker]))
+    }
+
+    fn best_removal(&self, partition: usize, loads: &[usize]) -> Option<usize> {
+        self.replicas[partition]
+            .iter()
+            .copied()
+            .max_by_key(|broker| (self.in_rack_of(partition, *broker), loads[*broker]))
+    }
+
+    /// Counts the partition's replicas in the rack of `broker`.
+    fn in_rack_of(&self, partition: usize, broker: usize) -> usize {
+        self.replicas[partition].iter().filter(|replica| self.racks[**replica] == self.racks[broker]).count()
+    }
+
+    fn holders(&self, unit: Unit, partition: usize) -> &[usize] {
+        let replicas = &self.replicas[partition];
+        match unit {
+            Unit::Replica => replicas,
+            Unit::Leader => &replicas[..replicas.len().min(1)],
+        }
+    }
+
+    /// Returns the price of taking the unit from its holder, or `None` if the scope forbids that.
+    fn price(&self, unit: Unit, partition: usize, holder: usize) -> Option<usize> {
+        let original = &self.original[partition];
+        let (is_original, may_change) = match unit {
+            Unit::Replica => (original.contains(&Some(holder)), false),
+            Unit::Leader => (original[0] == Some(holder), original.contains(&None)),
+        };
+        if is_original { (may_change || self.scope == PlanScope::All).then_some(PAID) } else { Some(FREE) }
+    }
+
+    /// Returns whether the holder `from` can pass the unit to `to` without harm to the spread over the racks.
+    fn can_pass(&self, unit: Unit, partition: usize, from: usize, to: usize) -> bool {
+        let is_replica = self.replicas[partition].contains(&to);
+        match unit {
+            Unit::Replica if is_replica => false,
+            Unit::Replica => {
+                self.racks[from] == self.racks[to] || self.in_rack_of(partition, to) < self.in_rack_of(partition, from)
+            }
+            Unit::Leader => is_replica && from != to,
+        }
+    }
+
+    fn pass(&mut self, unit: Unit, partition: usize, from: usize, to: usize) {
+        for replica in &mut self.replicas[partition] {
+            if *replica == from {
+                *replica = to;
+            } else if *replica == to && matches!(unit, Unit::Leader) {
+                *replica = from;
+            }
+        }
+    }
+}
+
+/// What one broker can pass on at one price.
+#[derive(Clone)]
+struct Offers {
+    partitions: BTreeSet<usize>,
+    /// For each other broker, how many of the partitions it can take.
+    counts: Vec<usize>,
+    /// For each other broker, where the last search for such a partition ended. The next one continues there.
+    cursors: Vec<usize>,
+}
+
+/// Evens out the number of replicas or leaders.
+struct Balancer<'a> {
+    layout: &'a mut Layout,
+    unit: Unit,
+    loads: Vec<usize>,
+    /// By broker and price.
+    offers: Vec<[Offers; 2]>,
+}
+
+impl<'a> Balancer<'a> {
+    fn new(layout: &'a mut Layout, unit: Unit) -> Self {
+        let (brokers, partitions) = (layout.racks.len(), layout.replicas.len());
+        let none = Offers { partitions: BTreeSet::new(), counts: vec![0; brokers], cursors: vec![0; brokers] };
+        let mut balancer = Self { layout, unit, loads: vec![0; brokers], offers: vec![[none.clone(), none]; brokers] };
+        (0..partitions).for_each(|partition| balancer.account(partition, true));
+        balancer
+    }
+
+    /// Adds a partition to the loads and the offers, or removes it.
+    fn account(&mut self, partition: usize, adds: bool) {
+        let adjust = |count: &mut usize| *count = if adds { *count + 1 } else { *count - 1 };
+        for &holder in self.layout.holders(self.unit, partition) {
+            adjust(&mut self.loads[holder]);
+            let Some(price) = self.layout.price(self.unit, partition, holder) else { continue };
+            let offers = &mut self.offers[holder][price];
+            if adds {
+                offers.partitions.insert(partition);
+            } else {
+                offers.partitions.remove(&partition);
+            }
+            for (to, count) in offers.counts.iter_mut().enumerate() {
+                if self.layout.can_pass(self.unit, partition, holder, to) {
+                    adjust(count);
+                }
+            }
+        }
+    }
+
+    /// Passes units on, each for at most `price_max`, until no broker can reach one that has at least two fewer.
+    fn level(&mut self, price_max: usize) {
+        let mut open: Vec<usize> = (0..self.loads.len()).collect();
+        while let Some(fullest) = open.iter().copied().max_by_key(|broker| self.loads[*broker]) {
+            let reached = self.reach(fullest, &open, price_max);
+            let mut at = (0..reached.len()).min_by_key(|at| self.loads[reached[*at].0]).unwrap_or_default();
+            if self.loads[reached[at].0] + 1 >= self.loads[fullest] {
+                // These brokers can pass nothing to the others, and are too full to take anything from them.
+                open.retain(|broker| reached.iter().all(|(other, _)| other != broker));
+                continue;
+            }
+            while at != 0 {
+                let (to, previous) = reached[at];
+                self.pass_one(reached[previous].0, to);
+                at = previous;
+            }
+        }
+    }
+
+    /// Returns the brokers that `start` can reach, nearest first, each with the position of its predecessor. The paths
+    /// are shortest, so one step of a path never rules out another.
+    fn reach(&self, start: usize, open: &[usize], price_max: usize) -> Vec<(usize, usize)> {
+        let mut unreached: Vec<usize> = open.iter().copied().filter(|broker| *broker != start).collect();
+        let (mut reached, mut at) = (vec![(start, 0)], 0);
+        while let Some(&(from, _)) = reached.get(at) {
+            let offers = &self.offers[from][..=price_max];
+            let next = unreached.extract_if(.., |to| offers.iter().any(|offer| offer.counts[*to] > 0));
+            reached.extend(next.map(|to| (to, at)));
+            at += 1;
+        }
+        reached
+    }
+
+    /// Passes one unit between two brokers, at the lowest price.
+    fn pass_one(&mut self, from: usize, to: usize) {
+        let offers = self.offers[from].iter_mut().find(|offers| offers.counts[to] > 0).expect("the step is possible");
+        let cursor = offers.cursors[to];
+        let mut candidates = offers.partitions.range(cursor..).chain(offers.partitions.range(..cursor)).copied();
+        let partition = candidates.find(|partition| self.layout.can_pass(self.unit, *partition, from, to));
+        let partition = partition.expect("the count is positive");
+        offers.cursors[to] = partition;
+        self.account(partition, false);
+        self.layout.pass(self.unit, partition, from, to);
+        self.account(partition, true);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,132 @@
+//! The brokers, replicas and reassignments of a cluster at one time, from which `gregor broker` plans.
+
+use super::{
+    calls::{self, Reassignments, RegisteredBroker},
+    plan::{self, PartitionMove, PlanScope, ReplicaAssignment},
+};
+use crate::{
+    output::{CliError, comma_list, count},
+    session::Session,
+};
+use client::{BrokerId, ClientError, ErrorCode, PartitionName, TopicId, admin::PartitionDescription};
+use futures_util::future::try_join_all;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Partitions, each with the id of its topic.
+pub type DescribedPartitions = BTreeMap<PartitionName, (TopicId, PartitionDescription)>;
+
+/// What a command is to achieve.
+pub struct PlacementGoal {
+    /// The brokers that are to have no replicas.
+    pub drained: BTreeSet<BrokerId>,
+    /// The replicas that may move.
+    pub scope: PlanScope,
+}
+
+/// The placement of all replicas, including those of internal topics.
+pub struct PlacementSurvey {
+    /// The brokers, live or fenced.
+    pub brokers: BTreeMap<BrokerId, RegisteredBroker>,
+    /// The partitions as one of the brokers describes them.
+    pub partitions: DescribedPartitions,
+    /// The reassignments that were in progress during the survey.
+    pub running: Reassignments,
+    /// The replicas once those reassignments are complete.
+    pub assignment: ReplicaAssignment,
+    /// The size of each log on each live broker.
+    logs: BTreeMap<BrokerId, BTreeMap<PartitionName, u64>>,
+}
+
+/// Describes the partitions of those of the topics that still exist.
+pub async fn describe(session: &Session, topics: &[String]) -> Result<DescribedPartitions, ClientError> {
+    let mut partitions = DescribedPartitions::new();
+    // An empty list would mean all topics.
+    if topics.is_empty() {
+        return Ok(partitions);
+    }
+    for (name, outcome) in session.admin.describe_topics(topics).await? {
+        let topic = match outcome {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
+            outcome => outcome?,
+        };
+        for partition in topic.partitions {
+            partitions.insert(PartitionName::new(&name, partition.partition), (topic.topic_id, partition));
+        }
+    }
+    Ok(partitions)
+}
+
+impl PlacementSurvey {
+    /// Asks the controller and every live broker.
+    pub async fn take(session: &Session) -> Result<Self, ClientError> {
+        let brokers = calls::brokers(session).await?;
+        let live = brokers.iter().filter(|(_, broker)| broker.is_live).map(|(id, _)| *id);
+        let sizes = live.map(|id| async move { calls::log_sizes(session, id, None).await.map(|sizes| (id, sizes)) });
+        let logs = try_join_all(sizes).await?.into_iter().collect();
+        // A partition that is being reassigned is described with its old and its new replicas. The two lists also
+        // cover a reassignment that starts or ends in between.
+        let mut running = calls::reassignments(session).await?;
+        let topics: Vec<String> = session.admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
+        let partitions = describe(session, &topics).await?;
+        running.extend(calls::reassignments(session).await?);
+        let assignment = partitions.iter().map(|(tp, (_, described))| {
+            (tp.clone(), running.get(tp).map_or(&described.replicas, |reassignment| &reassignment.target).clone())
+        });
+        let assignment = assignment.collect();
+        Ok(Self { brokers, partitions, running, assignment, logs })
+    }
+
+    /// Returns whether the broker is registered and not fenced.
+    pub fn is_live(&self, id: BrokerId) -> bool {
+        self.brokers.get(&id).is_some_and(|broker| broker.is_live)
+    }
+
+    /// Returns the size in bytes of the leader's log, or 0 without a leader.
+    pub fn size(&self, tp: &PartitionName) -> u64 {
+        let leader = self.partitions.get(tp).and_then(|(_, described)| described.leader);
+        leader.and_then(|id| self.logs.get(&id)?.get(tp).copied()).unwrap_or_default()
+    }
+
+    /// Returns the number of bytes that a move copies.
+    pub fn bytes_to_copy(&self, change: &PartitionMove) -> u64 {
+        self.size(&change.tp) * change.adding().count() as u64
+    }
+
+    /// Counts a broker's replicas, including those that a reassignment has yet to remove.
+    pub fn replicas_on(&self, id: BrokerId) -> usize {
+        self.partitions.values().filter(|(_, described)| described.replicas.contains(&id)).count()
+    }
+
+    /// Returns a log of the broker whose partition is not described. Metadata omits the topics that ACLs hide.
+    pub fn unknown_log(&self, id: BrokerId) -> Option<&PartitionName> {
+        self.logs.get(&id)?.keys().find(|tp| !self.partitions.contains_key(*tp))
+    }
+
+    /// Checks that a broker is registered or has replicas.
+    pub fn require_broker(&self, id: BrokerId) -> Result<(), CliError> {
+        if self.brokers.contains_key(&id) || self.replicas_on(id) > 0 {
+            return Ok(());
+        }
+        let known: Vec<BrokerId> = self.brokers.keys().copied().collect();
+        Err(CliError::new(format!("there is no broker {id}: the brokers are {}", comma_list(&known))))
+    }
+
+    /// Plans the moves that remain after the reassignments in progress.
+    ///
+    /// # Errors
+    /// Too few brokers remain, or one that is to keep its replicas is down: a reassignment would wait for it.
+    pub fn plan(&self, goal: &PlacementGoal) -> Result<Vec<PartitionMove>, CliError> {
+        let mut replicas = self.assignment.values().flatten();
+        if let Some(id) = replicas.find(|id| !self.is_live(**id) && !goal.drained.contains(*id)) {
+            let ids: Vec<String> = goal.drained.iter().chain([id]).map(ToString::to_string).collect();
+            return Err(CliError::new(format!(
+                "broker {id} is down and has {}: start it, or replace them with `gregor broker drain {}`",
+                count(self.replicas_on(*id), "replica"),
+                ids.join(" ")
+            )));
+        }
+        let remaining = self.brokers.iter().filter(|(id, broker)| broker.is_live && !goal.drained.contains(*id));
+        let racks = remaining.map(|(id, broker)| (*id, broker.rack.clone())).collect();
+        Ok(plan::plan(&racks, &self.assignment, goal.scope)?)
+    }
+}
