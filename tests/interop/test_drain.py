@@ -159,6 +159,19 @@ def test_drain_continues_after_signals_and_keeps_settings_of_user(operator):
     assert operator.throttles(["orders", "doomed"], [1, 2, 3]) == settings
 
 
+def test_throttle_none_lifts_rate_of_killed_run_before_moves_end(cluster, operator):
+    operator.create("orders", [[3]], **{"follower.replication.throttled.replicas": "*"})
+    operator.fill("orders", 1)
+    with operator.start("drain", 3, *CRAWL) as drain:
+        drain.kill()
+    # Without its source, the reassignment cannot end.
+    cluster.control("kill", 3)
+    with operator.start("drain", 3, "--throttle", "none", "--execute", until="without broker 3") as drain:
+        found = operator.throttles(["orders"], [1, 2])
+        drain.kill()
+    assert found == {("orders", "follower.replication.throttled.replicas"): "*"}
+
+
 def test_drain_covers_topics_that_change_meanwhile(operator):
     operator.create("doomed", [[3]] * 4)
     operator.fill("doomed", 4)

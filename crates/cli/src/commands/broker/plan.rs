@@ -2,11 +2,11 @@
 //!
 //! The goals are, in this order: no replica on a drained broker; the replicas of each partition spread over the racks
 //! as evenly as possible; equal replica counts; equal counts of preferred leaders. A replica moves only for one of
-//! them. Sizes and traffic play no part, but each topic contributes to the moves in proportion to its partitions.
+//! them. Sizes and traffic play no part, but the moves are drawn from all topics alike.
 //!
 //! Counts are evened out along augmenting paths, as in a flow network: the fullest broker passes one replica to the
 //! emptiest that it can reach, if necessary through others. The permitted replica sets of a partition are the bases of
-//! a matroid, so the counts are optimal once no such path remains. The cost is about replicas times brokers.
+//! a matroid, so the counts are optimal once no such path remains. The cost grows linearly with the partitions.
 
 use client::{BrokerId, PartitionName};
 use std::collections::{BTreeMap, BTreeSet};

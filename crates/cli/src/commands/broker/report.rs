@@ -125,7 +125,7 @@ impl PlacementReport<'_> {
 /// Prints that the goal is reached, and what to do next.
 pub fn print_conclusion(survey: &PlacementSurvey, goal: &PlacementGoal) {
     if goal.drained.is_empty() {
-        println!("the cluster is balanced");
+        println!("replicas and preferred leaders are as even as racks and replication factors allow");
         return;
     }
     println!("no replica is left on {}", brokers_named(&goal.drained));

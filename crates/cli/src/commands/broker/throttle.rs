@@ -93,9 +93,13 @@ impl ReplicationThrottle {
         Ok(found)
     }
 
-    /// Sets the rate on a broker, unless the user has set one there.
+    /// Sets the rate on a broker, unless the user has set one there. Without a rate, removes that of an earlier run,
+    /// which would still limit the replicas that the user lists.
     pub async fn limit(&mut self, session: &Session, id: BrokerId) -> Result<(), ClientError> {
-        let Some(rate) = self.rate else { return Ok(()) };
+        let Some(rate) = self.rate else {
+            let has_rate = self.rates.iter().any(|(broker, _)| *broker == id);
+            return if has_rate { self.remove_rates(session, id).await } else { Ok(()) };
+        };
         let (configs, mut changes) = (describe_broker(session, id).await?, AlterConfigOps::new());
         for key in RATE_KEYS {
             if self.may_change(&configs, id, key) {
