@@ -9,6 +9,7 @@ use std::{process::ExitCode, sync::LazyLock};
 
 mod acl;
 mod bootstrap;
+mod broker;
 mod cluster;
 mod completion;
 mod config;
@@ -59,6 +60,7 @@ enum Command {
     Storage(storage::StorageArgs),
     Cluster(cluster::ClusterArgs),
     Console(console::ConsoleArgs),
+    Broker(broker::BrokerArgs),
     Topic(topic::TopicArgs),
     Config(config::ConfigArgs),
     Produce(produce::ProduceArgs),
@@ -167,6 +169,7 @@ pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
         Some(Command::Storage(command)) => command.run(),
         Some(Command::Cluster(command)) => command.run(),
         Some(Command::Console(command)) => command.run(),
+        Some(Command::Broker(command)) => command.run(),
         Some(Command::Topic(command)) => command.run(),
         Some(Command::Config(command)) => command.run(),
         Some(Command::Produce(command)) => command.run(),
