@@ -26,11 +26,10 @@ pytestmark = pytest.mark.services
 ROOT = Path(__file__).resolve().parents[2]
 SERVICES = ROOT / "tests/interop/services"
 EXAMPLE = ROOT / "examples/service"
-GUIDE = ROOT / "docs/finding-bugs.md"
 
 FAILED, UNUSABLE, INCONCLUSIVE = 1, 2, 7
 TOPICS = ["--input-topic", "in", "--output-topic", "out"]
-EXACTLY_ONCE = ["--delivers", "exactly-once"]
+EXACTLY_ONCE = [*TOPICS, "--delivers", "exactly-once"]
 TWO_INSTANCES = ["--instances", "2"]
 JAVA = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
 
@@ -40,9 +39,10 @@ def python(name, *arguments):
 
 
 PAYMENTS = shlex.join(python("payments"))
-#: Compares the number of input lines with the number of rows.
-COUNT_PAYMENTS = f'test "$(wc -l)" -eq "$({PAYMENTS} | wc -l)"'
+ROWS = ["--input-topic", "in", "--effects", PAYMENTS, "--delivers", "exactly-once"]
+ROW_COUNT = ["--input-topic", "in", "--check", f'test "$(wc -l)" -eq "$({PAYMENTS} | wc -l)"']
 SAMPLES = ["--samples", SERVICES / "orders.jsonl", "--id-field", "order", "--key-field", "customer"]
+FAN_OUT = [*TOPICS, "--output-topic", "audit", *SAMPLES]
 
 
 @dataclass
@@ -62,36 +62,34 @@ class Case:
         return [*self.command, *self.mistake.split()]
 
 
-RELAY, NO_IDEMPOTENCE = python("relay"), "-P enable.idempotence=false"
+RELAY = python("relay")
+JAVA_RELAY = [*JAVA, "TransactionalRelay"]
+STREAMS = [*JAVA, "StreamsRelay", "exactly_once_v2"]
+KIP_848 = ["-C", "group.protocol=consumer"]
+NO_IDEMPOTENCE = "-P enable.idempotence=false"
 FLUSH_FIRST = "only after its output is acknowledged"
 CASES = {
     "commit_first": Case(TOPICS, RELAY, "--commit-first", "lost", FLUSH_FIRST),
     "handoff": Case(TOPICS, python("handoff"), "--auto-store", "lost", FLUSH_FIRST),
     "retry": Case([*TOPICS, "--no-retry-duplicates"], RELAY, NO_IDEMPOTENCE, "duplicated", "enable.idempotence"),
-    "retry_order": Case([*TOPICS, "--ordered"], [*RELAY, "-P", "batch.num.messages=1"], NO_IDEMPOTENCE, "reordered", "idempotence"),
-    "txn_offsets": Case([*TOPICS, *EXACTLY_ONCE], python("txn_offsets"), "--commit-outside", "duplicated", "transaction"),
-    "database": Case(
-        ["--input-topic", "in", "--effects", PAYMENTS, *EXACTLY_ONCE], python("database"), "--no-key", "duplicated", "idempotent"
+    "retry_order": Case(
+        [*TOPICS, "--ordered"], [*RELAY, "-P", "batch.num.messages=1"], NO_IDEMPOTENCE, "reordered", "idempotence"
     ),
-    "database_check": Case(["--input-topic", "in", "--check", COUNT_PAYMENTS], python("database"), "--no-key", "check", "check"),
-    "java_offset": Case(
-        [*TOPICS, *EXACTLY_ONCE], [*JAVA, "TransactionalRelay"], "--last-offset", "duplicated", "offset", needs="java"
-    ),
-    "java_isolation": Case(
-        [*TOPICS, *EXACTLY_ONCE], [*JAVA, "TransactionalRelay"], "--default-isolation", "aborted_read", "read_committed", needs="java"
-    ),
-    "java_streams": Case(
-        [*TOPICS, *EXACTLY_ONCE], [*JAVA, "StreamsRelay", "exactly_once_v2"], "at_least_once", "duplicated", "exactly_once_v2", needs="java"
-    ),
-    "go": Case(TOPICS, ["relay"], "--read-message", "lost", FLUSH_FIRST, needs="go"),
-    "node": Case(TOPICS, ["node", str(SERVICES / "relay.js")], "--no-await", "lost", FLUSH_FIRST, needs="node"),
-    "revocation": Case([*TOPICS, *TWO_INSTANCES], python("revocation"), "--cancel", "lost", "revoked"),
-    "revocation_kip_848": Case([*TOPICS, *TWO_INSTANCES], python("revocation", "--kip-848"), "--cancel", "lost", "revoked"),
-    "zombie": Case([*TOPICS, *EXACTLY_ONCE, *TWO_INSTANCES], python("zombie"), "--no-generation", "duplicated", "KIP-447"),
+    "txn_offsets": Case(EXACTLY_ONCE, python("txn_offsets"), "--commit-outside", "duplicated", "transaction"),
+    "database": Case(ROWS, python("database"), "--no-key", "duplicated", "idempotent"),
+    "database_check": Case(ROW_COUNT, python("database"), "--no-key", "check", "idempotent"),
+    "java_offset": Case(EXACTLY_ONCE, JAVA_RELAY, "--last-offset", "duplicated", "offset", "java"),
+    "java_isolation": Case(EXACTLY_ONCE, JAVA_RELAY, "--default-isolation", "aborted_read", "read_committed", "java"),
+    "java_streams": Case(EXACTLY_ONCE, STREAMS, "at_least_once", "duplicated", "exactly_once_v2", "java"),
+    "go": Case(TOPICS, ["relay"], "--read-message", "lost", FLUSH_FIRST, "go"),
+    "node": Case(TOPICS, ["node", str(SERVICES / "relay.js")], "--no-await", "lost", FLUSH_FIRST, "node"),
+    "revocation": Case(TOPICS + TWO_INSTANCES, python("revocation"), "--cancel", "lost", "revoked"),
+    "revocation_848": Case(TOPICS + TWO_INSTANCES, python("revocation", "--kip-848"), "--cancel", "lost", "revoked"),
+    "zombie": Case(EXACTLY_ONCE + TWO_INSTANCES, python("zombie"), "--no-generation", "duplicated", "KIP-447"),
     "acks_1": Case(TOPICS, RELAY, NO_IDEMPOTENCE + " -P acks=1", "lost", "acks=all"),
     "latest": Case(TOPICS, RELAY, "-C auto.offset.reset=latest", "lost", "auto.offset.reset=earliest"),
-    "kip_848": Case(TOPICS, [*RELAY, "-C", "group.protocol=consumer"], "--commit-first", "lost", FLUSH_FIRST),
-    "fan_out": Case([*TOPICS, "--output-topic", "audit", *SAMPLES], python("router"), "--forget-audit", "lost", FLUSH_FIRST),
+    "kip_848": Case(TOPICS, RELAY + KIP_848, "--commit-first", "lost", FLUSH_FIRST),
+    "fan_out": Case(FAN_OUT, python("router"), "--forget-audit", "lost", FLUSH_FIRST),
     "only_produces": Case(["--output-topic", "out"], python("importer"), "--checkpoint-first", "lost", "flush"),
 }
 #: The cases whose correct service and options are those of another case.
@@ -114,13 +112,13 @@ class Simulator:
         """Returns the standard output and standard error of a command that must end with one of these codes."""
         process = self.start(*arguments)
         stdout, stderr = process.communicate(timeout=900)
-        assert process.returncode in exits, stderr + stdout
+        print(stderr)
+        assert process.returncode in exits, stdout[-4000:]
         return stdout, stderr
 
     def search(self, options, command, exits=(0,)):
-        """Returns the JSON document of a search. Its rows are shown if the test fails."""
-        stdout, stderr = self.run("sweep", "--jobs", 2, "-o", "json", *options, "--", *command, exits=exits)
-        print(stderr)
+        """Returns the JSON document of a search."""
+        stdout, _ = self.run("sweep", "--jobs", 2, "-o", "json", *options, "--", *command, exits=exits)
         return json.loads(stdout)
 
     def repeat(self, file, exits):
@@ -222,7 +220,7 @@ def test_junit_file_and_report_explain_the_failure(sim):
         pytest.param([], ["no-such-program"], "cannot run 'no-such-program'", None, id="missing"),
         pytest.param([], ["sh", "-c", "echo bad setting >&2; exit 3"], "exited with code 3", "bad setting", id="exits"),
         pytest.param([], ["true"], "exited with code 0", None, id="succeeds_at_once"),
-        pytest.param([], ["sh", "-c", "echo waiting >&2; sleep 600"], "did not connect", "waiting", id="never_connects"),
+        pytest.param([], ["sh", "-c", "echo waiting >&2; sleep 600"], "did not connect", "waiting", id="silent"),
         pytest.param([], python("router"), "without any fault", "JSONDecodeError", id="crashes_on_input"),
         pytest.param(["--check", "echo wrong sum >&2; false"], RELAY, "without any fault", "wrong sum", id="check_fails"),
         pytest.param(["--setup", "echo no database >&2; false"], RELAY, "setup", "no database", id="setup_fails"),
