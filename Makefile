@@ -16,7 +16,7 @@ STATIC = $(shell uname -m)-unknown-linux-gnu
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster test check check-format check-lints \
 	check-production check-docs check-alerts deny scenarios sweep selftest auto-mutants interop upgrade-test deb \
-	testkit sim-bench fmt fix bless verify clean
+	book testkit sim-bench fmt fix bless verify clean
 
 help: ## List these targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -113,6 +113,9 @@ upgrade-test: release ## Upgrade a cluster from an earlier version under load, a
 
 deb: release simulator ## Build a Debian package with gregor and gregor-sim, in target/
 	packaging/deb/build
+
+book: ## Build the documentation as a web site, in target/book/html; needs mdbook
+	packaging/book
 
 testkit: release ## Build the test libraries in target/testkit; ONLY='python java' selects languages
 	testkit/build target/gregor target/testkit $(ONLY)

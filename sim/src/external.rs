@@ -1,12 +1,7 @@
-//! What a run needs of a user's service, which runs outside the simulation. The crate `service` implements it.
+//! What a timeline needs of a user's service, which runs outside the simulation. The crate `service` implements it.
 
-use crate::{
-    run::{FailureKind, Finding, RecordTimes, RunFailure, RunOutcome},
-    workloads::ClientHosts,
-};
-use history::outcomes::Outcomes;
 use runtime::sync::Notify;
-use scenario::{Scenario, condition::Measure};
+use scenario::condition::Measure;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -15,8 +10,6 @@ pub const UNUSABLE: &str = "unusable";
 
 /// A user's service with its input, as a timeline sees it.
 pub trait ExternalService: Send + Sync {
-    /// Starts a client for each of [`Scenario::clients`], in that order, and one more that reads the output.
-    fn start(&self, hosts: &mut dyn ClientHosts);
     /// Returns how far the service has got.
     fn progress(&self) -> ServiceProgress;
     /// Returns the signal that the progress or a count has changed. A message that a condition counts is held briefly
@@ -28,7 +21,7 @@ pub trait ExternalService: Send + Sync {
     fn count(&self, measure: &Measure) -> u64;
     /// Returns the consumer group that the service has used first.
     fn group(&self) -> Option<String>;
-    /// Starts the fault of the step with this index, for which [`Scenario::strikes_service`] holds.
+    /// Starts the fault of the step with this index, for which [`scenario::Scenario::strikes_service`] holds.
     ///
     /// # Errors
     /// Says why the fault cannot start now.
@@ -41,8 +34,6 @@ pub trait ExternalService: Send + Sync {
     fn allow_time(&self);
     /// Signals that all faults have ended and the cluster has recovered, so that the service must finish.
     fn finish(&self);
-    /// Returns the result, once the progress is [`ServiceProgress::Ended`].
-    fn take_result(&self) -> Option<ServiceResult>;
 }
 
 /// How far a service has got in a run.
@@ -66,44 +57,8 @@ pub struct StartedFault {
     pub id: usize,
     /// The fault and its target in words.
     pub description: String,
-    /// The struck instance, as its number among [`Scenario::clients`], from 1.
+    /// The struck instance, as its number among [`scenario::Scenario::clients`], from 1.
     pub client: Option<i32>,
-}
-
-/// How a service was judged. All times in seconds count from the start of the timeline.
-#[derive(Clone, Debug, Default)]
-pub struct ServiceResult {
-    /// The broken promise, or why the service is [`UNUSABLE`].
-    pub failure: Option<RunFailure>,
-    /// The numbers of lost, duplicated, reordered and reprocessed records.
-    pub outcomes: Outcomes,
-    /// Where the report's charts point.
-    pub findings: Vec<Finding>,
-    /// When the input was written and delivered.
-    pub record_times: RecordTimes,
-    /// The indexes of the steps whose fault no message has met.
-    pub steps_without_effect: Vec<usize>,
-    /// The part that the outcome keeps.
-    pub summary: ServiceSummary,
-}
-
-impl ServiceResult {
-    /// Puts the result into the outcome of its run. A violation comes before the service's failure, and that before a
-    /// step that did not happen.
-    pub fn complete(self, scenario: &Scenario, outcome: &mut RunOutcome) {
-        let (violation, other) = match outcome.failure.take() {
-            Some(failure) if failure.kind == FailureKind::Violation => (Some(failure), None),
-            other => (None, other.filter(|failure| failure.kind == FailureKind::Scenario)),
-        };
-        let is_judged = self.failure.as_ref().is_none_or(|failure| failure.name != UNUSABLE);
-        outcome.missed = if is_judged { scenario.missed_expectations(&self.outcomes) } else { Vec::new() };
-        let after_faults = outcome.faults_injected();
-        outcome.failure = violation.or(self.failure.map(|failure| RunFailure { after_faults, ..failure })).or(other);
-        outcome.outcomes = self.outcomes;
-        outcome.findings = self.findings;
-        outcome.record_times = self.record_times;
-        outcome.service = Some(self.summary);
-    }
 }
 
 /// What a service did in a run.

@@ -5,7 +5,6 @@
 
 use crate::{
     event::{Budget, ClusterEvent},
-    external::{ExternalService, ServiceResult},
     invariants::RunEnd,
     recording::{Recorder, Recording, RunPhase, logs},
     workloads::{self, ProgramUnderTest, RunningClients, SetupError},
@@ -38,6 +37,7 @@ mod result;
 mod timeline;
 mod verdict;
 
+pub use external::{ServiceHarness, ServiceResult};
 pub use result::{FailureKind, Finding, RecordTimes, RunFailure, RunOutcome};
 
 /// How long the cluster may take to start, and then the groups to form, in addition to the scenario's timeouts.
@@ -63,7 +63,7 @@ pub struct RunOptions {
     /// Whether to skip all invariants, to measure the cost of a run without them.
     pub unchecked: bool,
     /// The user's service, without which a scenario with a `service` workload cannot run.
-    pub external: Option<Arc<dyn ExternalService>>,
+    pub external: Option<Arc<dyn ServiceHarness>>,
     /// What the nodes' wall clocks read at the start, in milliseconds since the Unix epoch. The default derives from the
     /// seed.
     pub start_date_ms: Option<i64>,
@@ -155,6 +155,7 @@ struct Runner {
     setup_error: Option<String>,
     /// The error that the program under test returned.
     program_error: Option<String>,
+    harness: Option<Arc<dyn ServiceHarness>>,
     /// How the user's service was judged.
     service_result: Option<ServiceResult>,
     /// The leader changes of the scenario's topics, and of all topics, before the simulator's own last faults.
@@ -169,11 +170,11 @@ async fn play(
     scenario: Scenario,
     recorder: Option<Recorder>,
     (unchecked, began_at): (bool, Arc<AtomicU64>),
-    (service, external): (Option<ProgramUnderTest>, Option<Arc<dyn ExternalService>>),
+    (service, external): (Option<ProgramUnderTest>, Option<Arc<dyn ServiceHarness>>),
 ) -> RunOutcome {
     let _logs = recorder.clone().map(logs::capture);
     let mut cluster = SimCluster::new(&scenario, recorder);
-    cluster.external = external;
+    cluster.external = external.clone().map(|harness| harness as _);
     if unchecked {
         cluster.shared().borrow_mut().checker.disable_checks();
     }
@@ -189,6 +190,7 @@ async fn play(
         service,
         setup_error: None,
         program_error: None,
+        harness: external,
         service_result: None,
         leader_changes: None,
         recovery_time: Duration::ZERO,

@@ -29,6 +29,8 @@ mod files;
 mod flood;
 #[path = "cluster/foreign_logs.rs"]
 mod foreign_logs;
+#[path = "cluster/getting_started.rs"]
+mod getting_started;
 #[path = "cluster/groups.rs"]
 mod groups;
 #[path = "cluster/hung_disk.rs"]
@@ -38,8 +40,6 @@ mod hung_disk;
 mod mutation;
 #[path = "cluster/process.rs"]
 mod process;
-#[path = "cluster/readme.rs"]
-mod readme;
 #[cfg(feature = "simulation")]
 #[path = "cluster/scenarios.rs"]
 mod scenarios;

@@ -1,5 +1,5 @@
 //! Enforces the rules of ARCHITECTURE.md and CONTRIBUTING.md: dependencies between crates, layers within `broker` and
-//! `sim`, pure files, length limits, and type names.
+//! `sim`, pure files, length limits, type names, and the links of the documentation.
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
 
@@ -129,8 +129,8 @@ const SIM_LAYERS: &[(&str, u32)] = &[
     ("invariants", 4),
     ("ledger", 3),
     ("operations", 2),
-    ("external", 0),
     ("event", 1),
+    ("external", 0),
     ("access", 0),
 ];
 
@@ -474,4 +474,60 @@ fn public_type_names_are_unique_within_crate() {
 fn type_check_rejects_shared_public_name_but_not_private_one() {
     let files = [("a", "pub struct Lease;\nstruct Entry;"), ("b", "pub(crate) enum Lease {}\npub struct Entry;")];
     assert_eq!(duplicate_types(files.into_iter()), [("Lease", vec!["a", "b"])]);
+}
+
+/// Returns the lines of a Markdown page that are not in a code block.
+fn prose(page: &str) -> impl Iterator<Item = &str> {
+    let mut is_code = false;
+    page.lines().filter(move |line| {
+        is_code ^= line.trim_start().starts_with("```");
+        !is_code
+    })
+}
+
+/// Returns the relative links of the page at `path`, each as a file and an anchor, which is empty if it has none.
+fn links(path: &Path, page: &str) -> Vec<(PathBuf, String)> {
+    let link = Regex::new(r"\]\(([^)#:]*)#?([^):]*)\)").expect("the pattern is valid");
+    let found = prose(page).flat_map(|line| link.captures_iter(line)).map(|found| {
+        let file = if found[1].is_empty() { path.to_owned() } else { path.with_file_name(&found[1]) };
+        (file.canonicalize().unwrap_or(file), found[2].to_owned())
+    });
+    found.collect()
+}
+
+/// Returns the anchors of a page's headings, as GitHub and mdBook form them.
+fn anchors(page: &str) -> Vec<String> {
+    let headings = prose(page).filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim());
+    let is_dropped = |letter: char| !letter.is_alphanumeric() && !"-_ ".contains(letter);
+    headings.map(|heading| heading.to_lowercase().replace(is_dropped, "").replace(' ', "-")).collect()
+}
+
+#[test]
+fn book_has_every_page_and_no_broken_link() {
+    let read = |path: &Path| fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let docs = root().join("docs").canonicalize().expect("the folder exists");
+    let contents = docs.join("SUMMARY.md");
+    let chapters = links(&contents, &read(&contents)).into_iter().map(|(file, _)| file);
+    let pages: BTreeSet<PathBuf> = chapters.chain([contents.clone()]).collect();
+    let is_missing = |file: &Path| file.extension().is_some_and(|it| it == "md") && !pages.contains(file);
+
+    let files = fs::read_dir(&docs).expect("the folder is readable").flatten().map(|entry| entry.path());
+    let mut problems: Vec<String> =
+        files.filter(|file| is_missing(file)).map(|file| format!("{} is not in SUMMARY.md", file.display())).collect();
+    for page in &pages {
+        for (file, anchor) in links(page, &read(page)) {
+            let problem = if !file.is_file() {
+                // The book has no listing of a folder.
+                "is not a file"
+            } else if is_missing(&file) {
+                "is not in SUMMARY.md"
+            } else if !anchor.is_empty() && !anchors(&read(&file)).contains(&anchor) {
+                "has no such heading"
+            } else {
+                continue;
+            };
+            problems.push(format!("{}: {}#{anchor} {problem}", page.display(), file.display()));
+        }
+    }
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
 }

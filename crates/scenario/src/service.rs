@@ -80,13 +80,16 @@ impl Workload {
             if values().next().is_none() {
                 return fail(key, &format!("'{key}' needs JSON values: write samples = \"FILE\""));
             }
-            let has_field = |value: &String| {
-                let json = serde_json::from_str::<serde_json::Value>(&value.replace("{number}", "0"));
-                json.is_ok_and(|json| json.pointer(&json_pointer(field)).is_some())
-            };
-            if let Some(index) = values().position(|value| !has_field(value)) {
-                let message = format!("sample {} is not JSON with the field '{field}'", index + 1);
-                return fail(key, &format!("{message}: name a field that all have, such as order.id"));
+            for (number, value) in (1..).zip(values()) {
+                let parsed = serde_json::from_str(&value.replace("{number}", "0"));
+                let advice = match parsed.unwrap_or(serde_json::Value::Null) {
+                    json if json.pointer(&json_pointer(field)).is_some() => continue,
+                    serde_json::Value::Object(fields) => {
+                        format!("it has {}", Vec::from_iter(fields.keys().cloned()).join(", "))
+                    }
+                    _ => "write one JSON object in each line".into(),
+                };
+                return fail(key, &format!("sample {number} is not JSON with the field '{field}': {advice}"));
             }
         }
         Ok(())
@@ -123,7 +126,7 @@ impl Scenario {
     }
 
     /// Returns what the conditions of all steps test.
-    pub fn awaited_measures(&self) -> impl Iterator<Item = Measure> {
+    pub fn condition_measures(&self) -> impl Iterator<Item = Measure> {
         self.timeline.iter().flat_map(TimelineStep::measures)
     }
 

@@ -93,7 +93,7 @@ impl Evidence<'_> {
         paragraphs.push(Paragraph { heading: "Requests".into(), lines: self.listing(id), is_verbatim: true });
         paragraphs.extend([prose("Likely cause", &cause), prose("Usual cure", cure)]);
         if let Some((_, output)) = self.observation.tool_failure.as_ref().filter(|_| breach == Breach::Check) {
-            paragraphs.extend(output_paragraph("Its output".into(), output));
+            paragraphs.extend(output_paragraph("Command output".into(), output));
         }
         Explanation { what, paragraphs, finding: id.and_then(|id| self.finding(breach, id, (records, cause))) }
     }
@@ -116,11 +116,12 @@ impl Evidence<'_> {
             }
             Breach::Check => {
                 let what = self.observation.tool_failure.as_ref().map(|(what, _)| what.clone()).unwrap_or_default();
-                return (
-                    what,
-                    format!("The input has {}.", counted(self.journal.ids.len(), "record", "records")),
-                    None,
-                );
+                return match self.redelivered()[..] {
+                    [] => (what, "No input was delivered twice.".into(), None),
+                    ref ids @ [first, ..] => {
+                        (what, format!("Delivered again: {}.", listed(ids.iter().copied())), Some(first))
+                    }
+                };
             }
             Breach::Stalled => return self.describe_stall(),
         };
@@ -139,6 +140,10 @@ impl Evidence<'_> {
             (_, expected) => format!("{ids} {verb} {outputs} in {place} instead of {expected}.{others}"),
         };
         (counted(inputs_in(mismatches), one, many), records, Some(&first.id))
+    }
+
+    fn redelivered(&self) -> Vec<&String> {
+        self.journal.deliveries.iter().filter(|(_, (_, count))| *count > 1).map(|(id, _)| id).collect()
     }
 
     fn describe_stall(&self) -> (String, String, Option<&str>) {

@@ -28,7 +28,8 @@ use runtime::{
 };
 use scenario::{Scenario, Workload, WorkloadKind, condition::Measure};
 use sim::{
-    external::{ExternalService, ServiceProgress, ServiceResult, StartedFault},
+    external::{ExternalService, ServiceProgress, StartedFault},
+    run::{ServiceHarness, ServiceResult},
     workloads::ClientHosts,
     world::WorkloadClient,
 };
@@ -149,7 +150,7 @@ impl Harness {
     }
 }
 
-impl ExternalService for Harness {
+impl ServiceHarness for Harness {
     fn start(&self, hosts: &mut dyn ClientHosts) {
         self.0.state.lock().bootstrap = hosts.bootstrap();
         let mut inputs = input::generate(&self.0.scenario).into_iter();
@@ -166,6 +167,12 @@ impl ExternalService for Harness {
         self.run(hosts, observer::run);
     }
 
+    fn take_result(&self) -> Option<ServiceResult> {
+        self.0.state.lock().result.take()
+    }
+}
+
+impl ExternalService for Harness {
     fn progress(&self) -> ServiceProgress {
         self.0.state.lock().progress
     }
@@ -210,10 +217,6 @@ impl ExternalService for Harness {
 
     fn finish(&self) {
         self.0.update(|state| state.must_finish = true);
-    }
-
-    fn take_result(&self) -> Option<ServiceResult> {
-        self.0.state.lock().result.take()
     }
 }
 

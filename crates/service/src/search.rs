@@ -45,6 +45,8 @@ pub struct Plan {
     pub stage: Stage,
     /// Its faults in a few words.
     pub name: String,
+    /// Whether it is the first single fault of its kind.
+    pub is_essential: bool,
     /// The scenario, with its seed. Every step is optional.
     pub scenario: Scenario,
 }
@@ -132,7 +134,7 @@ impl Planner<'_> {
         if stage == Stage::SingleFaults && self.profile.joins_group {
             scenario.service_mut().into_iter().for_each(|service| service.clients = 1);
         }
-        Plan { stage, name, scenario }
+        Plan { stage, name, is_essential: false, scenario }
     }
 
     /// Returns the single faults and the rebalances, in the order in which they run.
@@ -141,13 +143,15 @@ impl Planner<'_> {
         let order = [(singles, 0), (rebalances, 0), (singles, 1), (singles, 2), (rebalances, 1), (rebalances, 2)];
         let of_round = |(stage, round)| {
             let timelines = if stage == singles { self.single_faults(round) } else { self.rebalances(round) };
-            timelines.into_iter().map(move |timeline| self.plan(stage, timeline))
+            let is_essential = (stage, round) == (singles, 0);
+            timelines.into_iter().map(move |timeline| Plan { is_essential, ..self.plan(stage, timeline) })
         };
         order.into_iter().flat_map(of_round).collect()
     }
 
     fn single_faults(&self, round: usize) -> Timelines {
-        let mut all = Timelines::new();
+        // A kill alone can find an early commit too, but only by winning a race, so its failure repeats less often.
+        let mut all = self.holds_until_commit(round);
         let kill = |at: Trigger| (format!("kill {}", at.describe()), vec![at.step("client-kill", Some(DOWNTIME_MS))]);
         for api in DECISIVE {
             all.extend(self.trigger(Trigger::Before, api, round).map(kill));
@@ -164,12 +168,12 @@ impl Planner<'_> {
             let steps = overtaken.into_iter().chain([at.on_messages("reject-request", api)]);
             all.push((format!("reject Produce {nth}"), steps.collect()));
         }
-        all.extend(self.holds_until_commit(round));
         if let Some(at) = produce.or(fetch) {
             all.push((format!("SIGTERM {}", at.describe()), vec![at.step("client-restart", Some(DOWNTIME_MS))]));
         }
         if let Some(at) = fetch.filter(|_| round == 0 && self.tries_aborted_input()) {
-            all.push(("abort an input transaction".into(), vec![at.step("aborted-input", None)]));
+            let place = if self.profile.reads_uncommitted { 0 } else { all.len() };
+            all.insert(place, ("abort an input transaction".into(), vec![at.step("aborted-input", None)]));
         }
         let written = self.profile.produced_partitions.get(round).filter(|tp| !tp.is_empty());
         if let Some(tp) = written.filter(|_| self.base.cluster.brokers >= 3) {

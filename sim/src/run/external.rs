@@ -1,13 +1,61 @@
 //! The phases of a run with a user's service. The service is judged by its output, so there is no final drain.
 
 use super::*;
-use crate::external::ServiceProgress;
+use crate::{
+    external::{ExternalService, ServiceProgress, ServiceSummary, UNUSABLE},
+    workloads::ClientHosts,
+};
+use history::outcomes::Outcomes;
+
+/// A user's service with the clients that write its input and judge its output.
+pub trait ServiceHarness: ExternalService {
+    /// Starts a client for each of [`Scenario::clients`], in that order, and one more that reads the output.
+    fn start(&self, hosts: &mut dyn ClientHosts);
+    /// Returns the result, once the progress is [`ServiceProgress::Ended`].
+    fn take_result(&self) -> Option<ServiceResult>;
+}
+
+/// How a service was judged. All times in seconds count from the start of the timeline.
+#[derive(Clone, Debug, Default)]
+pub struct ServiceResult {
+    /// The broken promise, or why the service is [`UNUSABLE`].
+    pub failure: Option<RunFailure>,
+    /// The numbers of lost, duplicated, reordered and reprocessed records.
+    pub outcomes: Outcomes,
+    /// Where the report's charts point.
+    pub findings: Vec<Finding>,
+    /// When the input was written and delivered.
+    pub record_times: RecordTimes,
+    /// The indexes of the steps whose fault no message has met.
+    pub steps_without_effect: Vec<usize>,
+    /// The part that the outcome keeps.
+    pub summary: ServiceSummary,
+}
+
+impl ServiceResult {
+    /// Puts the result into the outcome of its run. A violation comes before the service's failure, and that before a
+    /// step that did not happen.
+    pub fn complete(self, scenario: &Scenario, outcome: &mut RunOutcome) {
+        let (violation, other) = match outcome.failure.take() {
+            Some(failure) if failure.kind == FailureKind::Violation => (Some(failure), None),
+            other => (None, other.filter(|failure| failure.kind == FailureKind::Scenario)),
+        };
+        let is_judged = self.failure.as_ref().is_none_or(|failure| failure.name != UNUSABLE);
+        outcome.missed = if is_judged { scenario.missed_expectations(&self.outcomes) } else { Vec::new() };
+        let after_faults = outcome.faults_injected();
+        outcome.failure = violation.or(self.failure.map(|failure| RunFailure { after_faults, ..failure })).or(other);
+        outcome.outcomes = self.outcomes;
+        outcome.findings = self.findings;
+        outcome.record_times = self.record_times;
+        outcome.service = Some(self.summary);
+    }
+}
 
 impl Runner {
     /// Starts the service, plays the timeline, and waits for the service's result.
     pub(super) async fn run_with_service(&mut self, began_at: &AtomicU64) -> Result<RunEnd, SetupError> {
         let missing = || SetupError::Rejected("a service runs only in `gregor sim run`, `sweep` and `replay`".into());
-        let service = self.cluster.external.clone().ok_or_else(missing)?;
+        let service = self.harness.clone().ok_or_else(missing)?;
         service.start(&mut self.cluster);
         self.await_service(&*service, |progress| progress != ServiceProgress::Starting).await;
         self.begin_timeline(began_at);

@@ -139,6 +139,9 @@ impl Evidence<'_> {
                 self.journal.exchanges().filter(|(entry, _)| entry.process == commit.process && entry.at > input.at);
             own.into_iter().any(|(_, exchange)| exchange.api.key == api::JOIN_GROUP)
         };
+        let is_after_restart = |commit: &Entry| {
+            self.received_by(id).iter().any(|it| it.instance == commit.process.instance && *it != commit.process)
+        };
         match commit.filter(|commit| self.received_by(id).contains(&commit.process)) {
             None if self.was_skipped_by_reset(id) => (
                 format!(
@@ -150,6 +153,11 @@ impl Evidence<'_> {
             None => (
                 format!("The service resumed {} after {id}, although it had not finished that record.", input.tp()),
                 "Store a position only together with the results up to it, or after them.",
+            ),
+            Some(commit) if is_after_restart(commit) && self.journal.is_alive(commit.process) => (
+                format!("The service received {id} again after a restart, and committed it without an output."),
+                "If you skip records that you have seen before, send their output again, or store the output together \
+                 with the state (an outbox).",
             ),
             Some(commit) if is_rebalanced(commit) && self.journal.is_alive(commit.process) => (
                 format!("The service committed {id} around a rebalance, and never finished it."),
@@ -244,12 +252,13 @@ impl Evidence<'_> {
     }
 
     fn why_check_failed(&self) -> Diagnosis {
-        let again = self.journal.deliveries.values().filter(|(_, count)| *count > 1).count();
+        let again = self.redelivered().len();
         match again {
-            0 => (
-                "No input was delivered twice, so some may have been committed before it was processed.".into(),
-                COMMIT_LAST,
+            _ if !self.journal.has_had_fault() => (
+                "The state is left from an earlier run, or the command itself is wrong.".into(),
+                "Reset the state with --setup, or keep it in $GREGOR_RUN_DIR.",
             ),
+            0 => ("An input may have been committed before it was processed.".into(), COMMIT_LAST),
             _ => (
                 format!("{} delivered again, and may have counted twice.", counted(again, "input was", "inputs were")),
                 "Make the update idempotent, or store the offset in the same transaction as the state.",

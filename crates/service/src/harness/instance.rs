@@ -120,6 +120,9 @@ fn on_exit(shared: &Shared, state: &mut State, instance: usize, exit: Exit) -> b
     match exit {
         _ if was_stopped => {}
         Exit::Code(0) if shared.service.topic.is_empty() => state.journal.instance(instance).is_finished = true,
+        _ if state.began_at.is_none() && shared.service.clients > 1 => state.give_up(format!(
+            "{name} {exit} before it read its input: give each its own ports and files, by $GREGOR_INSTANCE"
+        )),
         _ if state.began_at.is_none() => state.give_up(format!("{name} {exit} before it read its input")),
         Exit::Code(0) => {}
         _ if !state.journal.has_had_fault() => state.give_up(format!("{name} {exit} without any fault")),

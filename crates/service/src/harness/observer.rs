@@ -12,8 +12,8 @@ use client::{Admin, Cluster};
 use runtime::{task, time};
 use scenario::OutputCounts;
 use sim::{
-    external::{ServiceProgress, ServiceResult, ServiceSummary, UNUSABLE},
-    run::{FailureKind, RecordTimes, RunFailure},
+    external::{ServiceProgress, ServiceSummary, UNUSABLE},
+    run::{FailureKind, RecordTimes, RunFailure, ServiceResult},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -55,7 +55,7 @@ fn unusable(why: String, output: &str) -> ServiceResult {
 }
 
 fn failed(kind: FailureKind, name: &str, what: String, output: &str) -> ServiceResult {
-    let explanation = output_paragraph("Its output".into(), output).into_iter().collect();
+    let explanation = output_paragraph("Command output".into(), output).into_iter().collect();
     let failure = RunFailure { kind, name: name.into(), what, ..RunFailure::default() };
     let summary = ServiceSummary { explanation, ..ServiceSummary::default() };
     ServiceResult { failure: Some(failure), summary, ..ServiceResult::default() }
@@ -245,6 +245,9 @@ impl Shared {
             .flat_map(|(_, it)| &it.parts);
         let written: BTreeSet<&str> = parts.map(|part| &*part.tp.topic).collect();
         match written.into_iter().find(|topic| !self.service.output.iter().any(|output| output == topic)) {
+            _ if self.service.output.is_empty() && !observation.outputs.is_empty() => {
+                "no line of --effects has the id of an input: print the ids, or judge an aggregate with --check".into()
+            }
             Some(topic) => format!("it writes the ids of its input to '{topic}': name that topic as the output"),
             None if state.journal.instances.values().all(|status| !status.has_connected) => {
                 "it never connected: let it use KAFKA_BOOTSTRAP_SERVERS, or write {bootstrap} in an argument".into()

@@ -68,7 +68,7 @@ pub struct RequestNote {
 #[derive(Default)]
 pub struct Traffic {
     outputs: Vec<String>,
-    awaited: Vec<Measure>,
+    conditions: Vec<Measure>,
     /// The number of requests (`true`) or responses of each API, and the instance of the latest.
     counts: BTreeMap<(bool, ApiKey), (u64, usize)>,
     carried: BTreeSet<(ApiKey, String)>,
@@ -113,7 +113,7 @@ impl Message<'_> {
 impl Traffic {
     pub fn new(scenario: &Scenario) -> Self {
         let outputs = scenario.service().map(|service| service.output.clone()).unwrap_or_default();
-        Self { outputs, awaited: scenario.awaited_measures().collect(), ..Self::default() }
+        Self { outputs, conditions: scenario.condition_measures().collect(), ..Self::default() }
     }
 
     fn is_output(&self, tp: &PartitionName) -> bool {
@@ -138,7 +138,7 @@ impl Traffic {
     }
 
     pub fn is_awaited(&self, direction: Direction, api: ApiKey) -> bool {
-        self.awaited.iter().any(|measure| Self::key(measure) == Some((direction == Direction::Request, api)))
+        self.conditions.iter().any(|measure| Self::key(measure) == Some((direction == Direction::Request, api)))
     }
 
     /// Counts a message, whose records are those of `exchange`.

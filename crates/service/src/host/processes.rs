@@ -78,6 +78,7 @@ impl Processes {
 
     fn report_failure(&self, words: &[String], error: &io::Error) {
         let advice = match error.kind() {
+            io::ErrorKind::NotFound if words[0].contains('=') => "write env before the variables",
             io::ErrorKind::NotFound => {
                 "write a program on PATH or a path such as ./billing, with each argument as a word"
             }

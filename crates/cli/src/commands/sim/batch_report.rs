@@ -154,6 +154,8 @@ pub struct BatchReport<'a> {
     pub earlier_folders: Vec<PathBuf>,
     /// Why the command fails apart from its runs, each in one sentence.
     pub problems: Vec<String>,
+    /// What the page of a CI job says below the results, each as a paragraph.
+    pub notes: Vec<String>,
     /// The real time that the batch took, in seconds.
     pub seconds: f64,
 }
@@ -172,6 +174,7 @@ impl<'a> BatchReport<'a> {
             runs: all.into_iter().map(run).collect(),
             earlier_folders: Vec::new(),
             problems: Vec::new(),
+            notes: Vec::new(),
             seconds: 0.0,
         }
     }
@@ -356,7 +359,7 @@ impl<'a> BatchReport<'a> {
             text.extend((!of_service.is_empty()).then(|| of_service + "\n"));
             text.extend(runs[0].replay_command().map(|command| format!("Replay: `{command}`\n\n")));
         }
-        text.extend(self.omissions().iter().map(|sentence| escape_markdown(sentence) + "\n\n"));
+        text.extend(self.omissions().iter().chain(&self.notes).map(|sentence| escape_markdown(sentence) + "\n\n"));
         text
     }
 

@@ -203,6 +203,9 @@ impl ReplayArgs {
             None if run.recorded_hash.is_some() => ": the same as the recorded run".into(),
             None => String::new(),
         };
+        if recording.is_some() {
+            println!("\nThe recording has stood in for the service. `gregor sim run` starts the service again.");
+        }
         println!("\n{} events, hash {}{comparison}", outcome.events, outcome.hash);
         if let Some(path) = &self.out {
             recording.iter().try_for_each(|recording| services::write_recording(path, recording))?;

@@ -208,6 +208,12 @@ impl SweepArgs {
         if !self.service.command.is_empty() {
             return self.search_service(&self.service.name(), self.service.scenario()?);
         }
+        if self.service.has_topic() {
+            return Err(CliError::usage(format!(
+                "the service's command needs '--': write -- {}",
+                self.names.join(" ")
+            )));
+        }
         let is_generated = self.names.is_empty();
         let selection = if is_generated { ScenarioSelection::default() } else { self.load_scenarios()? };
         if let Some(selected) = selection.scenarios.iter().find(|selected| selected.scenario.service().is_some()) {

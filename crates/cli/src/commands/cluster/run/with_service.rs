@@ -13,7 +13,7 @@ use runtime::{sync, task, time};
 use service::{Harness, Host};
 use sim::{
     external::{ExternalService, ServiceProgress},
-    run::{FailureKind, RunFailure, RunOutcome},
+    run::{FailureKind, RunFailure, RunOutcome, ServiceHarness},
     scenario::Scenario,
 };
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub async fn play(scenario: &Scenario, nodes: &Nodes, format: OutputFormat) -> R
     }
     phases::create_topics(scenario, nodes, &monitor).await.map_err(CliError::new)?;
     let (host, link) = Host::open(scenario).await?;
-    let service: Arc<dyn ExternalService> = Arc::new(Harness::on_real_nodes(scenario, link, TICK * REACTION_TICKS));
+    let service: Arc<dyn ServiceHarness> = Arc::new(Harness::on_real_nodes(scenario, link, TICK * REACTION_TICKS));
     let mut clients = LocalClients::new(nodes);
     service.start(&mut clients);
     await_progress(&*service, |progress| progress != ServiceProgress::Starting).await;

@@ -56,10 +56,12 @@ pub struct ServiceArgs {
     /// Shell command that resets the service's external state before each run; runs then do not overlap
     #[arg(long, value_name = "COMMAND", requires = "command")]
     setup: Option<String>,
-    /// Shell command that prints one line for each side effect of the service; the lines are judged like outputs
+    /// Shell command that prints one line for each side effect of the service, with its input's id; the lines are
+    /// judged like outputs
     #[arg(long, value_name = "COMMAND", requires = "command")]
     effects: Option<String>,
-    /// Shell command that must exit with 0 once the service has finished; it reads the input as JSON lines
+    /// Shell command that must exit with 0 once the service has finished. It reads the input as JSON lines with
+    /// id, topic, partition, offset, key and value (a string)
     #[arg(long, value_name = "COMMAND", requires = "command")]
     check: Option<String>,
     /// How long an output may follow the commit of its input (default: 3s). The service has stalled after this time
@@ -75,7 +77,8 @@ pub struct ServiceArgs {
     /// Write a run directory for each run, not only for those that fail
     #[arg(long)]
     pub keep_runs: bool,
-    /// The service and its arguments. It must connect to $KAFKA_BOOTSTRAP_SERVERS, or to {bootstrap} in an argument
+    /// The service and its arguments. It must connect to $KAFKA_BOOTSTRAP_SERVERS, or to {bootstrap} in an argument.
+    /// $GREGOR_RUN_DIR is a new directory in each run, for its state
     #[arg(last = true, value_name = "COMMAND", conflicts_with_all = ["names", "guided", "mutant", "shard"])]
     pub command: Vec<String>,
 }
@@ -95,6 +98,11 @@ impl ServiceArgs {
         self.aborted_input || self.keep_going || self.keep_runs
     }
 
+    /// Returns whether a topic of a service is named.
+    pub fn has_topic(&self) -> bool {
+        !self.input_topic.is_empty() || !self.output_topic.is_empty()
+    }
+
     /// Returns a name for the service: that of its script or archive, or else of its program.
     pub fn name(&self) -> String {
         let is_file = |word: &&String| Path::new(word).extension().is_some() && Path::new(word).is_file();
@@ -110,7 +118,7 @@ impl ServiceArgs {
     pub fn scenario(&self) -> Result<Scenario, CliError> {
         if self.output_topic.is_empty() && self.effects.is_none() && self.check.is_none() {
             return Err(CliError::usage(
-                "nothing shows what the service does: write --output-topic, --effects or --check",
+                "nothing shows what the service does: write --input-topic and --output-topic, --effects or --check",
             ));
         }
         if let Some(name) = self.output_topic.iter().find(|name| self.input_topic.contains(name)) {

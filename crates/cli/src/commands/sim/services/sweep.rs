@@ -106,6 +106,9 @@ impl Search<'_> {
         let planner = Planner { base: &base, profile: &profile, aborts_input: self.args.aborted_input };
         let (enumerated, seeds) = (planner.enumerate(), limits.seeds.or(limits.time.is_none().then_some(SEEDS)));
         self.report.borrow_mut().plan(&planner, &enumerated, seeds);
+        // With a limit of their own, users have chosen how little is enough.
+        let required = enumerated.iter().filter(|plan| plan.is_essential && limits.time.is_none());
+        self.report.borrow_mut().required = required.map(|plan| plan.name.clone()).collect();
         self.print(&sweep_report::heading());
         let combinations = (limits.from..).take(seeds.map_or(usize::MAX, |seeds| seeds as usize));
         let combinations =

@@ -51,6 +51,8 @@ pub struct SearchedRun {
     pub took: Duration,
     /// Why the run says nothing about its faults.
     inconclusive: Option<String>,
+    /// Whether the run is inconclusive because the service did not work, and not because its fault was never due.
+    has_misfired: bool,
     /// Whether each repetition has failed in the same way.
     pub repeats: Vec<bool>,
 }
@@ -68,14 +70,18 @@ impl SearchedRun {
         let inconclusive = match &outcome.failure {
             _ if plan.is_none() => None,
             None => outcome.service.as_ref().and_then(|summary| summary.inconclusive.clone()),
-            Some(failure) if failure.name == UNUSABLE => Some(failure.what.clone()),
+            Some(failure) if failure.name == UNUSABLE => Some(match failure.what.split_once(" within ") {
+                Some((what, _)) => format!("{what} in time: lower --jobs if the host is overloaded"),
+                None => failure.what.clone(),
+            }),
             Some(failure) => (failure.name == STALLED && has_lagged).then(|| "the host is overloaded".to_owned()),
         };
+        let has_misfired = inconclusive.is_some() && outcome.failure.is_some();
         if let Some((why, summary)) = inconclusive.as_ref().zip(outcome.service.as_mut()) {
             (outcome.failure, summary.inconclusive) = (None, Some(why.clone()));
         }
         let name = plan.map_or("no fault", |plan| &plan.name).to_owned();
-        Self { number, name, stage, scenario, done, folder, took, inconclusive, repeats: Vec::new() }
+        Self { number, name, stage, scenario, done, folder, took, inconclusive, has_misfired, repeats: Vec::new() }
     }
 
     pub fn is_failure(&self) -> bool {
@@ -120,7 +126,7 @@ impl SearchedRun {
         if let Some(path) = &self.folder {
             let (report, quoted) = (path.join(folder::REPORT), folder::quoted(&path.to_string_lossy()));
             text += &format!("report: {}\nreplay: gregor sim replay {quoted}\n", report.display());
-            text += &format!("shrink: gregor sim shrink {quoted}\n");
+            text += &format!("shrink: gregor sim shrink {quoted}\nrerun:  gregor sim run {quoted} --repeat 5\n");
         }
         text
     }
@@ -187,6 +193,8 @@ pub struct ServiceSearchReport {
     pub unfinished: BTreeMap<usize, String>,
     /// The number of plans of each stage, or `None` if only the time limits it.
     planned: BTreeMap<Stage, Option<usize>>,
+    /// The names of the plans without which the search does not pass.
+    pub required: Vec<String>,
     /// What the search does not try, and how to include it.
     left_out: Vec<&'static str>,
 }
@@ -200,6 +208,7 @@ impl ServiceSearchReport {
             runs: Vec::new(),
             unfinished: BTreeMap::new(),
             planned: BTreeMap::new(),
+            required: Vec::new(),
             left_out: Vec::new(),
         }
     }
@@ -210,11 +219,16 @@ impl ServiceSearchReport {
         }
         self.planned.insert(Stage::Combinations, seeds.map(|seeds| seeds as usize));
         let is_alone = planner.base.service().is_some_and(|service| service.clients == 1);
+        let sees_no_state = planner.base.service().is_some_and(|it| it.check.is_empty() && it.effects.is_empty());
         let left_out = [
             (is_alone && planner.profile.joins_group, "rebalances between instances (--instances 2)"),
             (
                 planner.profile.reads_uncommitted && !planner.tries_aborted_input(),
                 "aborted input, which its read_uncommitted consumer would receive (--aborted-input)",
+            ),
+            (
+                sees_no_state,
+                "a look at state outside Kafka, where a redelivered input may count twice (--check or --effects)",
             ),
         ];
         self.left_out = left_out.into_iter().filter_map(|(applies, what)| applies.then_some(what)).collect();
@@ -258,16 +272,44 @@ impl ServiceSearchReport {
         sentences.join(" ")
     }
 
+    /// Returns the first warning of each kind.
+    fn warnings(&self) -> Vec<String> {
+        let (mut kinds, mut all) = (BTreeSet::new(), Vec::new());
+        for run in &self.runs {
+            let warnings = run.done.outcome.service.iter().flat_map(|summary| &summary.warnings);
+            let new = warnings.filter(|warning| kinds.insert(warning.rsplit(' ').take(4).collect::<Vec<_>>()));
+            all.extend(new.map(|warning| format!("Warning: in run {}, {warning}.", run.number)));
+        }
+        all
+    }
+
+    /// Returns why the search does not pass, apart from the runs that have failed.
+    fn problems(&self, ending: Ending) -> Vec<String> {
+        if ending == Ending::Interrupted {
+            return vec!["the search was interrupted".into()];
+        }
+        if self.runs.iter().any(SearchedRun::is_failure) {
+            return Vec::new();
+        }
+        let cut_off = |(number, name)| format!("run {number} ({name}) had not ended at the time limit");
+        let mut all: Vec<String> = self.unfinished.iter().map(cut_off).collect();
+        let is_tried = |name: &&String| self.runs.iter().any(|run| run.name == **name && !run.has_misfired);
+        let (tried, kinds) = (self.required.iter().filter(is_tried).count(), self.required.len());
+        if tried < kinds {
+            all.push(format!("only {tried} of the {kinds} kinds of single fault were tried: write --for 20m"));
+        }
+        if all.is_empty() && self.conclusive().count() == 0 {
+            all.push("no fault has fired".into());
+        }
+        all
+    }
+
     fn text(&self, coverage: &str, problems: &[String]) -> String {
         let mut text: String =
             self.distinct_failures().into_iter().map(|index| self.runs[index].explanation()).collect();
         text.push('\n');
-        let mut kinds = BTreeSet::new();
-        for run in &self.runs {
-            let warnings = run.done.outcome.service.iter().flat_map(|summary| &summary.warnings);
-            let new = warnings.filter(|warning| kinds.insert(warning.rsplit(' ').take(4).collect::<Vec<_>>()));
-            text.extend(new.map(|warning| results::wrap(&format!("Warning: in run {}, {warning}.", run.number), "")));
-        }
+        text.extend(self.warnings().iter().map(|warning| results::wrap(warning, "")));
+
         if problems.is_empty() && !self.runs.iter().any(SearchedRun::is_failure) {
             text += &format!(
                 "Passed: the service kept its promise in {} with faults.\n",
@@ -297,17 +339,12 @@ impl ServiceSearchReport {
         };
         let selected: Vec<SelectedScenario> = self.runs.iter().map(selected).collect();
         let mut report = BatchReport::new("sweep", &selected, self.runs.iter().map(|run| run.done.clone()).collect());
-        let has_failure = self.runs.iter().any(SearchedRun::is_failure);
         report.seconds = took.as_secs_f64();
-        report.problems.extend((ending == Ending::Interrupted).then(|| "the search was interrupted".into()));
-        let cut_off = self.unfinished.iter().filter(|_| ending == Ending::TimeLimit && !has_failure);
-        report
-            .problems
-            .extend(cut_off.map(|(number, name)| format!("run {number} ({name}) had not ended at the time limit")));
-        let has_shown_nothing = !has_failure && report.problems.is_empty() && self.conclusive().count() == 0;
-        report.problems.extend(has_shown_nothing.then(|| "no fault has fired".into()));
-        files.write(&report)?;
+        report.problems = self.problems(ending);
         let coverage = self.coverage(ending, took);
+        report.notes = self.warnings().into_iter().chain([coverage.clone()]).collect();
+        files.write(&report)?;
+
         let mut document = report.document(batch.twice);
         let rates = self.runs.iter().filter(|run| !run.repeats.is_empty()).map(|run| {
             let failed = run.repeats.iter().filter(|is_same| **is_same).count();

@@ -1,9 +1,9 @@
-//! Runs the commands of the README's "Five minutes" section and checks that they work.
+//! Runs the commands of the "Five minutes" section of `docs/getting-started.md`, and checks that they work.
 
 use super::{TestCluster, free_ports};
 use std::process::Command;
 
-/// Adapts a README command to the test: free ports, shorter durations, and no dependency on pytest.
+/// Adapts a command of the guide to the test: free ports, shorter durations, and no dependency on pytest.
 fn adapt_command(line: &str, port: u16) -> String {
     let start = format!("cluster start --base-port {port}");
     line.replace("cluster start", &start)
@@ -12,9 +12,9 @@ fn adapt_command(line: &str, port: u16) -> String {
 }
 
 #[test]
-fn readme_quickstart_commands_succeed() {
-    let readme = include_str!("../../../../README.md");
-    let (_, section) = readme.split_once("## Five minutes").expect("the README has the section");
+fn commands_of_getting_started_succeed() {
+    let guide = include_str!("../../../../docs/getting-started.md");
+    let (_, section) = guide.split_once("## Five minutes").expect("the guide has the section");
     let (section, _) = section.split_once("\n```\n").expect("the code block ends");
     let commands = section.lines().filter_map(|line| line.strip_prefix("$ "));
     // Skip make and curl: the binary is already built, and a separate test covers metrics.
@@ -24,7 +24,7 @@ fn readme_quickstart_commands_succeed() {
 
     let base = tempfile::tempdir().expect("the directory is created");
     let port = free_ports(3);
-    // These are the README's cluster directories. The guards stop the nodes even if the test fails.
+    // These are the guide's cluster directories. The guards stop the nodes even if the test fails.
     let nodes = ["gregor-data", "dedicated"].map(|name| TestCluster::at(base.path().join(name), port));
     let program =
         std::path::Path::new(env!("CARGO_BIN_EXE_gregor")).parent().expect("the binary has a parent directory");
