@@ -9,7 +9,7 @@ services:
       - "9092:9092"
       - "127.0.0.1:9644:9644"
     volumes:
-      - data:/var/lib/gregor
+      - data:/var/lib/kafka/data
     environment:
       CLUSTER_ID: "4L6g3nShT-eMCtK--X86sw"
       KAFKA_NODE_ID: 1
@@ -20,6 +20,6 @@ services:
       KAFKA_INTER_BROKER_LISTENER_NAME: "PLAINTEXT"
       KAFKA_CONTROLLER_LISTENER_NAMES: "CONTROLLER"
       KAFKA_CONTROLLER_QUORUM_VOTERS: "1@broker:29093"
-      KAFKA_LOG_DIRS: "/var/lib/gregor"
+      KAFKA_LOG_DIRS: "/var/lib/kafka/data"
 volumes:
   data:

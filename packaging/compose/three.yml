@@ -12,7 +12,7 @@ x-environment: &environment
   KAFKA_CONTROLLER_QUORUM_VOTERS: "1@broker-1:29093,2@broker-2:29093,3@broker-3:29093"
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
-  KAFKA_LOG_DIRS: "/var/lib/gregor"
+  KAFKA_LOG_DIRS: "/var/lib/kafka/data"
 services:
   broker-1:
     <<: *node
@@ -22,7 +22,7 @@ services:
       - "9092:9092"
       - "127.0.0.1:9644:9644"
     volumes:
-      - data-1:/var/lib/gregor
+      - data-1:/var/lib/kafka/data
     environment:
       <<: *environment
       KAFKA_NODE_ID: 1
@@ -36,11 +36,11 @@ services:
       - "10092:10092"
       - "127.0.0.1:10644:9644"
     volumes:
-      - data-2:/var/lib/gregor
+      - data-2:/var/lib/kafka/data
     environment:
       <<: *environment
       KAFKA_NODE_ID: 2
-      # The client listener, for the health check of the image.
+      # The client listener, for commands that run in the container.
       GREGOR_BOOTSTRAP: "localhost:10092"
       KAFKA_LISTENERS: "PLAINTEXT_HOST://:10092,PLAINTEXT://:19092,CONTROLLER://:29093"
       KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT_HOST://localhost:10092,PLAINTEXT://broker-2:19092"
@@ -52,11 +52,11 @@ services:
       - "11092:11092"
       - "127.0.0.1:11644:9644"
     volumes:
-      - data-3:/var/lib/gregor
+      - data-3:/var/lib/kafka/data
     environment:
       <<: *environment
       KAFKA_NODE_ID: 3
-      # The client listener, for the health check of the image.
+      # The client listener, for commands that run in the container.
       GREGOR_BOOTSTRAP: "localhost:11092"
       KAFKA_LISTENERS: "PLAINTEXT_HOST://:11092,PLAINTEXT://:19092,CONTROLLER://:29093"
       KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT_HOST://localhost:11092,PLAINTEXT://broker-3:19092"

@@ -1,4 +1,5 @@
-# An image that contains only the static build, without the simulator. From the root of the repository:
+# An image that stands in for apache/kafka, with the static build and without the simulator. From the root of the
+# repository:
 #   docker build -f packaging/docker/Dockerfile -t gregor .
 # As in Kafka's images, KAFKA_* variables set the configuration and CLUSTER_ID sets the cluster id.
 FROM rust:1-slim-trixie AS build
@@ -7,17 +8,19 @@ WORKDIR /source
 COPY . .
 # The image has no symbol file, so the binary keeps its function names for backtraces.
 RUN make static && strip --strip-debug -o /usr/bin/gregor target/*-linux-gnu/release/gregor
-# Kafka's scripts at their usual path, and data directories that the image's user can write.
-RUN gregor install-tools /image/opt/kafka/bin && install -Dm755 /usr/bin/gregor /image/usr/bin/gregor \
- && install -d /image/etc /image/tmp /image/var/lib/gregor \
- && echo 'appuser:x:1000:1000::/:' >/image/etc/passwd && chown -R 1000:1000 /image/tmp /image/var/lib/gregor
 
-FROM scratch
-COPY --from=build /image/ /
-ENV PATH=/usr/bin:/opt/kafka/bin KAFKA_GREGOR_HTTP_LISTENER=0.0.0.0:9644
+# Kafka's image has the same base, so start scripts and health checks find bash, nc and wget.
+# tests/interop/test_image.py carries out the instructions of this stage.
+FROM alpine:3
+RUN apk add --no-cache bash
+COPY --from=build /usr/bin/gregor /usr/bin/gregor
+COPY packaging/docker/scripts/ /etc/kafka/docker/
+RUN /etc/kafka/docker/install
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/kafka/bin
+ENV KAFKA_GREGOR_HTTP_LISTENER=0.0.0.0:9644
 USER 1000:1000
-VOLUME /var/lib/gregor
+VOLUME /var/lib/kafka/data
 EXPOSE 9092 9644
-HEALTHCHECK --interval=5s --timeout=5s --start-period=10s CMD ["gregor", "topic", "list"]
-ENTRYPOINT ["gregor"]
-CMD ["server", "--container"]
+HEALTHCHECK --interval=5s --timeout=5s --start-period=10s CMD ["/etc/kafka/docker/healthcheck"]
+# There is no entry point, because Testcontainers and Compose files replace the command with a shell's.
+CMD ["/etc/kafka/docker/run"]

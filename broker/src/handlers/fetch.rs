@@ -435,7 +435,20 @@ impl Fetch {
         }
     }
 
+    /// Gives a consumer `UNKNOWN_TOPIC_OR_PARTITION` for a topic that was deleted while its fetch waited
+    /// (`DelayedFetch.tryComplete`). The stopped replica itself reports that it is offline.
+    fn report_deletions(&self, results: &mut ReadResults) {
+        let topics = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |_| topic));
+        for (topic, result) in topics.zip(&mut results.partitions) {
+            let is_offline = self.follower.is_none() && matches!(result, Err(ErrorCode::KafkaStorageError));
+            if is_offline && self.services.metadata.image().topic_by_name(&topic.name).is_none() {
+                *result = Err(ErrorCode::UnknownTopicOrPartition);
+            }
+        }
+    }
+
     fn response(mut self, mut results: ReadResults) -> ResponseAction {
+        self.report_deletions(&mut results);
         self.withhold(&mut results);
         let Some((session_id, sent)) = self.update_session(&results) else {
             return encode(&self.context, empty(&self.context, ErrorCode::InvalidFetchSessionEpoch, 0));

@@ -1,13 +1,16 @@
-//! Checks a new key store or trust store before AlterConfigs or IncrementalAlterConfigs is forwarded. Only the broker
-//! that the change is for can read its files (`DynamicBrokerConfig.validate`).
+//! Checks a new key store, trust store or thread count before AlterConfigs or IncrementalAlterConfigs is forwarded.
+//! Only the broker that the change is for has its files and its static configuration (`DynamicBrokerConfig.validate`).
 
 use super::forward::Forwarder;
-use metadata::{config::dynamic::is_listener_store, record::ConfigResource};
+use metadata::{
+    config::{dynamic::is_listener_store, limits},
+    record::ConfigResource,
+};
 use requests::authorizer::{AclOperation, Resource};
 use runtime::task;
 use std::collections::BTreeMap;
 
-/// Returns why this broker could not use its stores after `changes` to its own configs, in which `None` deletes a key.
+/// Returns why this broker rejects `changes` to its own configs, in which `None` deletes a key.
 /// Unless `is_incremental`, the changes replace all dynamic configs.
 pub(super) async fn rejection(
     forwarder: &Forwarder,
@@ -24,6 +27,9 @@ pub(super) async fn rejection(
         return Some(error.to_string());
     }
     let (image, own) = (services.metadata.image(), ConfigResource::Broker(Some(services.config.node_id)));
+    if let Err(error) = limits::check_thread_counts(&image, &services.config.properties, &changes) {
+        return Some(error.to_string());
+    }
     let before = image.configs.for_resource(&own).filter(|(name, _)| is_listener_store(name)).collect();
     let after = stores_after(before, changes, is_incremental)?;
     let after: Vec<_> = after.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();

@@ -6,13 +6,17 @@ use metadata::config::keys::{self, ConfigScope};
 
 /// The prefix of the variables that set properties.
 const PREFIX: &str = "KAFKA_";
-/// The variables of the image and the JVM that have the prefix but do not set a property.
+/// The prefix of the variables that set properties in Bitnami's image.
+const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+/// The variables of the images and the JVM that have the prefix but do not set a property.
 const NON_PROPERTY_VARIABLES: &[&str] = &[
+    "KAFKA_ENABLE_KRAFT",
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
     "KAFKA_JMX_HOSTNAME",
     "KAFKA_JMX_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_KRAFT_CLUSTER_ID",
     "KAFKA_LOG4J_LOGGERS",
     "KAFKA_LOG4J_OPTS",
     "KAFKA_LOG4J_ROOT_LOGLEVEL",
@@ -51,8 +55,19 @@ pub fn property(variable: &str) -> Option<String> {
     if NON_PROPERTY_VARIABLES.contains(&variable) {
         return None;
     }
-    let name = variable.strip_prefix(PREFIX)?;
-    Some(name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"))
+    let name = variable.strip_prefix(BITNAMI_PREFIX).or_else(|| variable.strip_prefix(PREFIX))?;
+    let key = name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+    // Bitnami's `kafka_configure_from_environment_variables` makes these exceptions for the names of listeners.
+    Some(if is_bitnami(variable) {
+        key.replace("sasl.ssl", "sasl_ssl").replace("sasl.plaintext", "sasl_plaintext")
+    } else {
+        key
+    })
+}
+
+/// Returns whether a variable sets a property in the way of Bitnami's image.
+pub fn is_bitnami(variable: &str) -> bool {
+    variable.starts_with(BITNAMI_PREFIX)
 }
 
 /// Returns the variable that sets a property. This is the inverse of [`property`].
@@ -94,7 +109,13 @@ pub const IMAGE_DEFAULTS: &[(&str, &str)] = &[
     ("node.id", "1"),
     ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
     ("controller.listener.names", "CONTROLLER"),
-    ("log.dirs", "/var/lib/gregor"),
+];
+
+/// The values of Bitnami's `server.properties` on which its single-node examples rely.
+pub const BITNAMI_DEFAULTS: &[(&str, &str)] = &[
+    ("offsets.topic.replication.factor", "1"),
+    ("transaction.state.log.min.isr", "1"),
+    ("transaction.state.log.replication.factor", "1"),
 ];
 
 /// Returns the advertised listeners with every host replaced by `0.0.0.0`. A container binds to these if `listeners` is
@@ -160,6 +181,14 @@ mod tests {
             seen += 1;
         }
         assert_eq!(seen, 21);
+    }
+
+    #[test]
+    fn bitnami_variables_map_to_properties() {
+        assert_eq!(property("KAFKA_CFG_NODE_ID").as_deref(), Some("node.id"));
+        let for_listener = property("KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH");
+        assert_eq!(for_listener.as_deref(), Some("listener.name.sasl_ssl.ssl.client.auth"));
+        assert_eq!(property("KAFKA_KRAFT_CLUSTER_ID"), None);
     }
 
     #[test]

@@ -5,6 +5,8 @@
 //! gregor does not support is rejected with one line that names the alternative.
 
 mod acls;
+mod broker_api_versions;
+mod cluster;
 mod configs;
 mod console_consumer;
 mod console_producer;
@@ -62,6 +64,8 @@ const TOOLS: &[&Tool] = &[
     &server_stop::TOOL,
     &storage::TOOL,
     &dump_log::TOOL,
+    &broker_api_versions::TOOL,
+    &cluster::TOOL,
 ];
 
 /// The options that every tool accepts.

@@ -5,6 +5,7 @@ mod acls;
 mod client_config;
 mod commands;
 mod committer;
+mod config_providers;
 mod deliveries;
 mod environment;
 mod health;

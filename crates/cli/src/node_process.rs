@@ -5,7 +5,8 @@ use crate::{
     logging::{self, announce},
     output::CliError,
 };
-use metadata::config::Properties;
+use broker::Broker;
+use metadata::config::{Properties, PropertyOrigin};
 use node::{Node, NodeConfig, NodeError};
 use runtime::{
     disk::Disk,
@@ -28,10 +29,20 @@ use tracing::Level;
 /// # Errors
 /// A key is missing or invalid. The message names the key, the correction, and any variable that set the key.
 pub fn configure(properties: &Properties) -> Result<Node, CliError> {
-    let host_name = sysinfo::System::host_name().unwrap_or_else(|| "localhost".into());
-    let config =
-        NodeConfig::parse(properties.clone(), &host_name).map_err(|error| name_variables(properties, error.into()))?;
+    let mut complete = properties.clone();
+    // DescribeConfigs reports the id under both of its keys (`KafkaConfig.populateSynonyms`).
+    for key in ["broker.id", "node.id"] {
+        if let (None, Some(id)) = (properties.get(key), properties.node_id()) {
+            complete.set(key, &id.to_string(), PropertyOrigin::File)?;
+        }
+    }
+    let config = NodeConfig::parse(complete, &host_name()).map_err(|error| name_variables(properties, error.into()))?;
     Ok(Node::new(config, |directory| Disk::real_unchecked(directory)))
+}
+
+/// Returns the name of this host.
+pub fn host_name() -> String {
+    sysinfo::System::host_name().unwrap_or_else(|| "localhost".into())
 }
 
 /// Converts an error of [`Node::format`]. An invalid argument is a usage error.
@@ -42,11 +53,12 @@ pub fn format_error(error: NodeError) -> CliError {
     }
 }
 
-/// Runs the node until SIGINT or SIGTERM arrives. Calls `on_ready` once the node is serving.
+/// Runs the node until SIGINT or SIGTERM arrives. Calls `on_ready` once the node is serving, with the address that
+/// its broker advertises to clients.
 ///
 /// # Errors
 /// The node fails to start, or its broker or controller fails.
-pub async fn serve(node: &Node, signals: NodeSignals, on_ready: impl FnOnce()) -> Result<(), CliError> {
+pub async fn serve(node: &Node, signals: NodeSignals, on_ready: impl FnOnce(Option<String>)) -> Result<(), CliError> {
     let stop = async {
         signals.running.received().await;
     };
@@ -57,7 +69,7 @@ pub async fn serve(node: &Node, signals: NodeSignals, on_ready: impl FnOnce()) -
 async fn run(
     node: &Node,
     starting: ExitOnSignal,
-    on_ready: impl FnOnce(),
+    on_ready: impl FnOnce(Option<String>),
     stop: impl Future<Output = ()>,
 ) -> Result<(), CliError> {
     prepare()?;
@@ -70,11 +82,11 @@ async fn run(
     health.get_or_init(|| NodeHealth { broker: running.broker(), controller: running.controller() });
     drop(starting);
 
-    let ready = running.ready();
+    let (ready, broker) = (running.ready(), running.broker());
     let mut stop = pin!(stop);
     let serving = async {
         runtime::select! {
-            () = ready => on_ready(),
+            () = ready => on_ready(broker.and_then(|broker| client_address(node, &*broker.upgrade()?))),
             () = &mut stop => return,
         }
         // Best effort: the process may not run under systemd.
@@ -98,6 +110,12 @@ async fn run(
     }
 }
 
+/// Returns the address that a broker has registered for clients, which has the real port of a listener on port 0.
+fn client_address(node: &Node, broker: &Broker) -> Option<String> {
+    let name = &node.config().client_listener()?.name;
+    Some(broker.image().broker(broker.node_id())?.client_listener(name)?.address())
+}
+
 /// Replaces this process with a new one that has the same name and arguments. Returns only if the exec fails.
 pub fn restart_process() -> CliError {
     // Linux reports a path that does not exist after the binary was replaced or deleted, but its link still works.
@@ -109,7 +127,7 @@ pub fn restart_process() -> CliError {
 }
 
 fn name_variables(properties: &Properties, failure: CliError) -> CliError {
-    CliError { message: properties.name_variables(&failure.message), code: failure.code }
+    CliError { message: properties.name_variables(&properties.redact(&failure.message)), code: failure.code }
 }
 
 /// Starts background logging, raises the open file limit, and installs the handlers for resource shortages and fatal

@@ -28,12 +28,11 @@ pub fn read_lines(path: &Path) -> Result<Vec<(usize, String, String)>, CliError>
 /// The file does not exist or cannot be read.
 pub fn read_text(path: &Path) -> Result<String, CliError> {
     let location = path.display().to_string();
-    let unreadable = |error: std::io::Error| CliError::new(format!("{location}: {error}"));
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let name = path.file_name().ok_or_else(|| CliError::usage(format!("{location} is not a file")))?.to_string_lossy();
     if !path.is_file() {
         return Err(CliError::usage(format!("{location} does not exist or is not a file")));
     }
-    let bytes = Disk::real(folder).and_then(|disk| disk.read(&name)).map_err(unreadable)?;
+    let bytes = Disk::real(folder).and_then(|disk| disk.read(&name))?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -169,7 +169,7 @@ fn config_show_suggests_key_for_typo_and_names_key_of_invalid_value() {
     assert!(text(&typo.stderr).contains("log.retenton.ms: did you mean log.retention.ms?"), "{}", text(&typo.stderr));
     for (extra, environment, expected) in [
         ("num.partitions=many\n", &[][..], "num.partitions"),
-        ("zookeeper.connect=host:2181\n", &[][..], "zookeeper.connect"),
+        ("super.users=${env:USERS}\n", &[][..], "config.providers does not list env"),
         ("", &[("KAFKA_LOG_SEGMENT_BYTES", "few")][..], "log.segment.bytes"),
     ] {
         let rejected = config_show(&properties_file(&folder, extra), &[], environment);
@@ -391,7 +391,7 @@ fn container_mode_formats_and_starts_from_environment_with_json_logs() {
         .map(|listener| listener.local_addr().expect("the listener is bound").port().to_string())
         .collect();
     drop(listeners);
-    let mut compose = packaged("compose/single.yml").replace("/var/lib/gregor", &folder.path("data"));
+    let mut compose = packaged("compose/single.yml").replace("/var/lib/kafka/data", &folder.path("data"));
     for (from, to) in [
         ("//broker:", "//127.0.0.1:"),
         ("1@broker:", "1@127.0.0.1:"),

@@ -516,9 +516,8 @@ fn book_has_every_page_and_no_broken_link() {
         files.filter(|file| is_missing(file)).map(|file| format!("{} is not in SUMMARY.md", file.display())).collect();
     for page in &pages {
         for (file, anchor) in links(page, &read(page)) {
-            let problem = if !file.is_file() {
-                // The book has no listing of a folder.
-                "is not a file"
+            let problem = if !file.exists() {
+                "does not exist"
             } else if is_missing(&file) {
                 "is not in SUMMARY.md"
             } else if !anchor.is_empty() && !anchors(&read(&file)).contains(&anchor) {

@@ -18,6 +18,6 @@ pub mod topic;
 pub mod values;
 
 pub use effective::ConfigSource;
-pub use properties::{Properties, Property, PropertyOrigin, UnknownKey};
+pub use properties::{Properties, Property, PropertyOrigin, ProvidedValue, UnknownKey};
 pub use topic::{CleanupPolicy, CompressionType, ElectionConfig, RecoveryStrategy, TimestampType, TopicConfig};
 pub use values::ConfigError;

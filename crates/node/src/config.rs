@@ -122,14 +122,10 @@ impl NodeConfig {
         all
     }
 
-    /// Returns the advertised address of the first listener, preferring one that is not the inter-broker listener.
-    /// Returns `None` if the node is not a broker.
-    pub fn client_address(&self) -> Option<String> {
-        let listener =
-            self.broker_listeners.iter().min_by_key(|listener| listener.name == self.inter_broker_listener)?;
-        let (_, port) = listener.bind.rsplit_once(':')?;
-        let port = if listener.advertised_port == 0 { port.to_string() } else { listener.advertised_port.to_string() };
-        Some(host_and_port(&listener.advertised_host, port))
+    /// Returns the first listener, preferring one that is not the inter-broker listener. Returns `None` if the node is
+    /// not a broker.
+    pub fn client_listener(&self) -> Option<&ListenerConfig> {
+        self.broker_listeners.iter().min_by_key(|listener| listener.name == self.inter_broker_listener)
     }
 
     /// Returns the properties that the configuration was parsed from.
@@ -194,7 +190,7 @@ fn host_and_port(host: &str, port: impl std::fmt::Display) -> String {
 
 impl Endpoint {
     fn bind_address(&self) -> String {
-        host_and_port(if self.host.is_empty() { "0.0.0.0" } else { &self.host }, self.port)
+        host_and_port(&self.host, self.port)
     }
 
     fn config(&self, advertised: &[Self], default_host: &str) -> ListenerConfig {
@@ -278,17 +274,11 @@ mod tests {
         let listeners = node.broker_listeners.iter();
         let listeners: Vec<_> =
             listeners.map(|it| (&*it.name, &*it.bind, &*it.advertised_host, it.advertised_port)).collect();
-        let expected = [
-            ("INTERNAL", "0.0.0.0:1", "kafka", 1),
-            ("EXTERNAL", "[::]:3", "localhost", 9092),
-            ("VPN", "[::1]:0", "::1", 0),
-        ];
+        let expected =
+            [("INTERNAL", ":1", "kafka", 1), ("EXTERNAL", "[::]:3", "localhost", 9092), ("VPN", "[::1]:0", "::1", 0)];
         assert_eq!((listeners, node.inter_broker_listener.as_str()), (expected.to_vec(), "INTERNAL"));
-        assert_eq!(
-            node.controller_listeners.iter().map(|(_, bind)| bind).collect::<Vec<_>>(),
-            ["0.0.0.0:5", "0.0.0.0:2"]
-        );
-        assert_eq!(node.client_address().as_deref(), Some("localhost:9092"));
+        assert_eq!(node.controller_listeners.iter().map(|(_, bind)| bind).collect::<Vec<_>>(), [":5", ":2"]);
+        assert_eq!(node.client_listener().map(|listener| listener.name.as_str()), Some("EXTERNAL"));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! delay another.
 //!
 //! A [`Disk`] is passed to the code that uses it. It belongs to one node and survives that node's crashes. Paths are
-//! relative to its root and separated by `/`; the empty path is the root.
+//! relative to its root and separated by `/`; the empty path is the root. An error of a real disk names the whole path.
 //!
 //! A synchronous operation that does wait for the device blocks only its own task, and `disk/health.rs` detects it.
 
@@ -143,7 +143,7 @@ impl Disk {
     /// Fails if the directory cannot be created.
     pub fn real(root: impl Into<PathBuf>) -> io::Result<Self> {
         let root = root.into();
-        fs::create_dir_all(&root)?;
+        fs::create_dir_all(&root).map_err(|error| real::name_path(error, &root))?;
         Ok(Self::real_unchecked(root))
     }
 
@@ -223,7 +223,7 @@ impl Disk {
     /// Any I/O error.
     pub fn create_directory(&self, path: &str) -> io::Result<()> {
         match &self.0 {
-            Backend::Real(real) => real.health.call(|| retry_while_busy(|| fs::create_dir_all(real.resolve(path)))),
+            Backend::Real(real) => real.call_at(path, |path| retry_while_busy(|| fs::create_dir_all(path))),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.create_directory(path),
         }
@@ -235,7 +235,7 @@ impl Disk {
     /// `NotFound` if the directory does not exist.
     pub fn list(&self, path: &str) -> io::Result<Vec<DirEntry>> {
         match &self.0 {
-            Backend::Real(real) => real.health.call(|| real.list(path)),
+            Backend::Real(real) => real.call_at(path, |_| real.list(path)),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.list(path),
         }
@@ -249,7 +249,7 @@ impl Disk {
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         assert_eq!(parent(from), parent(to), "cannot rename across directories: {from:?} to {to:?}");
         match &self.0 {
-            Backend::Real(real) => real.health.call(|| descriptors::rename(&real.resolve(from), &real.resolve(to))),
+            Backend::Real(real) => real.call_at(from, |from| descriptors::rename(from, &real.resolve(to))),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => disk.rename(from, to),
         }
@@ -315,7 +315,7 @@ impl Disk {
     pub fn space(&self) -> io::Result<DiskSpace> {
         match &self.0 {
             Backend::Real(real) => {
-                let found = real.health.call(|| Ok(rustix::fs::statvfs(&real.root)?))?;
+                let found = real.call_at("", |_| Ok(rustix::fs::statvfs(&real.root)?))?;
                 let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
                 Ok(DiskSpace { total_bytes: bytes(found.f_blocks), usable_bytes: bytes(found.f_bavail) })
             }
@@ -330,7 +330,7 @@ impl Disk {
     /// `Unsupported` if the file system cannot preallocate, or any other I/O error. No new file is left behind.
     pub fn reserve(&self, path: &str, bytes: u64) -> io::Result<()> {
         match &self.0 {
-            Backend::Real(real) => real.health.call(|| real.reserve(path, bytes)),
+            Backend::Real(real) => real.call_at(path, |_| real.reserve(path, bytes)),
             #[cfg(feature = "simulation")]
             Backend::Simulated(_) => Ok(()),
         }
@@ -385,7 +385,7 @@ impl Disk {
     /// `WouldBlock` if another process holds the lock.
     pub fn lock(&self, path: &str) -> io::Result<DirectoryLock> {
         let handle = match &self.0 {
-            Backend::Real(real) => LockHandle::Real(real.health.call(|| real.lock(path))?),
+            Backend::Real(real) => LockHandle::Real(real.call_at(path, |_| real.lock(path))?),
             #[cfg(feature = "simulation")]
             Backend::Simulated(disk) => LockHandle::Simulated(disk.lock(path)?),
         };
@@ -535,7 +535,7 @@ impl File {
     /// Makes a system call with the OS file, or returns `None` for a simulated file.
     #[cfg(any(target_os = "linux", target_os = "android"))]
     pub(crate) fn call<T>(&self, call: impl FnOnce(&fs::File) -> io::Result<T>) -> Option<io::Result<T>> {
-        either!(&self.0, Handle, real => Some(real.call(call)), _ => None)
+        either!(&self.0, Handle, real => Some(real.call_unnamed(call)), _ => None)
     }
 
     /// Returns whether the file is on a real disk.

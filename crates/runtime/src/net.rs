@@ -101,7 +101,8 @@ enum Writing {
 }
 
 impl Listener {
-    /// Listens on `host:port`; port 0 selects an ephemeral port.
+    /// Listens on `host:port`; port 0 selects an ephemeral port. Without a host, it listens on all IPv4 and IPv6
+    /// addresses.
     ///
     /// # Errors
     /// `AddrInUse` if the address is already bound, `AddrNotAvailable` if it is not an address of this node.
@@ -280,6 +281,7 @@ impl ReadHalf {
     pub fn peer_address(&self) -> io::Result<SocketAddr> {
         by_transport!(&self.0, Reading, half =>
             real: half.peer_address(), tls: half.socket().peer_addr(), simulated: half.peer_address())
+        .map(real::canonical)
     }
 
     /// Returns the local address.
@@ -289,6 +291,7 @@ impl ReadHalf {
     pub fn local_address(&self) -> io::Result<SocketAddr> {
         by_transport!(&self.0, Reading, half =>
             real: half.local_address(), tls: half.socket().local_addr(), simulated: half.local_address())
+        .map(real::canonical)
     }
 }
 

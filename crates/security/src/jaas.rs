@@ -26,9 +26,10 @@ pub(crate) fn options(settings: &SecuritySettings, mechanism: &str) -> Result<Lo
     let options = parse(settings, key, mechanism)?;
     // Otherwise the placeholder itself would be the password.
     if options.values().any(|value| value.split_once("${").is_some_and(|(_, rest)| rest.contains('}'))) {
-        return Err(
-            settings.error(key, "has a placeholder ${...}, which gregor does not expand: write the value itself")
-        );
+        return Err(settings.error(
+            key,
+            "has a placeholder ${...} that is not expanded: write it in sasl.jaas.config, and set config.providers",
+        ));
     }
     Ok(options)
 }

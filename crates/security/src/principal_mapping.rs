@@ -24,7 +24,7 @@ impl PrincipalMapping {
             rules.push(match found.get(1).map(|pattern| pattern.as_str()) {
                 None => Rule::Default,
                 Some(pattern) => Rule::Replace {
-                    pattern: Regex::new(&format!("^(?:{pattern})$")).map_err(|_| {
+                    pattern: Regex::new(&format!("^(?:{})$", from_java(pattern))).map_err(|_| {
                         format!("has '{pattern}': write a regular expression without look-around or backreferences")
                     })?,
                     replacement: found[2].to_owned(),
@@ -62,6 +62,29 @@ impl PrincipalMapping {
     }
 }
 
+/// Translates the predefined classes of a Java pattern. They match only ASCII, and a hyphen after one is a literal, as
+/// in `[\w-.]`.
+fn from_java(pattern: &str) -> String {
+    let (mut translated, mut symbols) = (String::new(), pattern.chars().peekable());
+    while let Some(symbol) = symbols.next() {
+        let escaped = if symbol == '\\' { symbols.next() } else { None };
+        let class = match escaped.map(|letter| letter.to_ascii_lowercase()) {
+            Some('d') => "0-9",
+            Some('s') => r" \t-\r",
+            Some('w') => "0-9A-Za-z_",
+            _ => {
+                translated.push(symbol);
+                translated.extend(escaped);
+                continue;
+            }
+        };
+        let negation = if escaped.is_some_and(|letter| letter.is_ascii_uppercase()) { "^" } else { "" };
+        let hyphen = if symbols.next_if_eq(&'-').is_some() { r"\-" } else { "" };
+        translated.extend(["[", negation, class, "]", hyphen]);
+    }
+    translated
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -90,6 +113,13 @@ mod tests {
         let mapping = PrincipalMapping::parse(r"RULE:CN=(admin|a\/b)/$1/").unwrap();
         assert_eq!(mapping.apply("CN=a/b").as_deref(), Some("a/b"));
         assert_eq!((mapping.apply("CN=admin2"), mapping.apply("O=CN=admin")), (None, None));
+    }
+
+    #[test]
+    fn predefined_classes_match_as_in_java() {
+        let mapping = PrincipalMapping::parse(r"RULE:CN=([\w-.]+)\s\d-\D/$1/").unwrap();
+        assert_eq!(mapping.apply("CN=app-1.example 2-x").as_deref(), Some("app-1.example"));
+        assert_eq!((mapping.apply("CN=a,b 2-x"), mapping.apply("CN=zoë 2-x")), (None, None));
     }
 
     #[test]

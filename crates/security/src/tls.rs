@@ -231,7 +231,8 @@ pub(crate) fn client_config(settings: &SecuritySettings) -> Result<Arc<ClientCon
     let key = certified_key(settings, &provider)?;
     let own = key.as_ref().and_then(|key| CertificateInfo::parse(&key.cert[0]));
     if settings.listener().is_some() && own.is_some_and(|own| own.is_version_1()) {
-        let reason = "has an X.509 v1 certificate, which other nodes reject: issue it with a subjectAltName extension";
+        let reason =
+            format!("has an X.509 v1 certificate, which other nodes reject: {}", verification::VERSION_1_ADVICE);
         return Err(settings.error(KEYSTORE, reason));
     }
     Ok(Arc::new(match key {

@@ -139,8 +139,7 @@ impl ConfigArgs {
                 change(target, keys.into_iter().map(|key| (key, AlterConfigOp::Delete)).collect())?;
             }
             Command::Show { config, overrides, effective, ignored, dynamic } => {
-                let mut properties = server::load(&config)?;
-                server::apply_overrides(&mut properties, &overrides)?;
+                let properties = server::load(Some(&config), &overrides)?;
                 let dynamic_configs = match dynamic {
                     true => {
                         with_session(bootstrap, Dependency::Brokers, async |it| dynamic_configs(it, &properties).await)?
@@ -159,10 +158,11 @@ impl ConfigArgs {
 
 /// Warns about unknown keys, and about `GREGOR_*` variables that have no effect.
 fn warn_about_unused(properties: &Properties) {
-    for (key, suggestion) in server::unknown_keys(properties) {
-        match suggestion {
-            Some(suggestion) => eprintln!("gregor: {key}: did you mean {suggestion}?"),
-            None => eprintln!("gregor: {key}: unknown configuration key"),
+    for (key, suggestion, advice) in server::unknown_keys(properties) {
+        match (advice, suggestion) {
+            (Some(advice), _) => eprintln!("gregor: {key} was removed in Kafka 4: {advice}"),
+            (None, Some(suggestion)) => eprintln!("gregor: {key}: did you mean {suggestion}?"),
+            (None, None) => eprintln!("gregor: {key}: unknown configuration key"),
         }
     }
     for variable in server::unused_variables() {
@@ -301,7 +301,7 @@ fn row(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, name
     let show = |value: &str| if key.is_none_or(ConfigKey::is_sensitive) { HIDDEN } else { value }.to_owned();
     let (value, origin) = match (dynamic_configs.get(name), properties.get(name)) {
         (Some(value), _) => (show(value), "dynamic".to_owned()),
-        (None, Some(property)) => (show(&property.value), origin(property.origin).to_owned()),
+        (None, Some(property)) => (show(property.as_written()), origin(property.origin).to_owned()),
         (None, None) => (key.and_then(|key| key.default).unwrap_or_default().to_owned(), default_origin(key)),
     };
     vec![name.to_owned(), value, origin]

@@ -39,7 +39,7 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
         println!("  console  {console}");
         println!("  data     ./{folder}   stop  Ctrl-C");
         print!("{}", security.instructions());
-        node_process::serve(&node, NodeSignals::install()?, || {
+        node_process::serve(&node, NodeSignals::install()?, |_| {
             println!("ready in {} ms", started_at.elapsed().as_millis())
         })
         .await

@@ -4,7 +4,7 @@ use crate::{kafka_tools, output::CliError};
 use runtime::disk::Disk;
 use std::{path::PathBuf, process::ExitCode};
 
-/// Install symlinks that run gregor as Kafka's scripts (kafka-topics.sh and others)
+/// Install symlinks that run gregor as Kafka's scripts (kafka-topics.sh, kafka-topics and others)
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor install-tools ~/.local/bin\n  gregor install-tools ./tools && ./tools/kafka-topics.sh --bootstrap-server localhost:9092 --list"
@@ -20,7 +20,8 @@ impl InstallToolsArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let program = std::env::current_exe()?;
         let disk = Disk::real(&self.folder)?;
-        let names: Vec<String> = kafka_tools::names().map(|name| format!("{name}.sh")).collect();
+        let names: Vec<String> =
+            kafka_tools::names().flat_map(|name| [format!("{name}.sh"), name.to_owned()]).collect();
         for name in &names {
             let link = self.folder.join(name);
             match std::fs::symlink_metadata(&link) {
@@ -33,9 +34,11 @@ impl InstallToolsArgs {
                 }
                 Err(_) => {}
             }
-            std::os::unix::fs::symlink(&program, &link)?;
+            std::os::unix::fs::symlink(&program, &link)
+                .map_err(|error| CliError::new(format!("{}: {error}", link.display())))?;
         }
-        println!("created {} symlinks in {}: {}", names.len(), self.folder.display(), names.join(" "));
+        let tools = kafka_tools::names().collect::<Vec<_>>().join(" ");
+        println!("created {} symlinks in {}, with and without .sh: {tools}", names.len(), self.folder.display());
         Ok(ExitCode::SUCCESS)
     }
 }

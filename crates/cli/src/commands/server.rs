@@ -3,15 +3,19 @@
 //! The process exits when its last log directory or the controller's metadata directory fails. If the cause is a full
 //! disk, the node instead restarts once space is available.
 
+pub mod container;
+mod loading;
+
+pub use loading::load;
+
 use super::SERVER_LOG_FILTER;
 use crate::{
     environment,
     logging::{LogFormat, LogOptions, announce},
     node_process::{self, NodeSignals, restart_process},
     output::CliError,
-    properties,
 };
-use metadata::config::{Properties, PropertyOrigin, UnknownKey, keys::KeyTreatment};
+use metadata::config::{Properties, UnknownKey, keys::KeyTreatment};
 use runtime::{
     disk::Disk,
     task::{self, block_on_real},
@@ -33,8 +37,6 @@ const FULL_BYTES: u64 = 4 << 20;
 const RESTART_FREE_BYTES: u64 = 16 << 20;
 /// How often the free space is checked while the node waits to restart.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// The path from which Kafka's container images read a properties file.
-const CONTAINER_CONFIG: &str = "/mnt/shared/config/server.properties";
 
 /// Run a node from a server.properties file
 #[derive(clap::Args)]
@@ -65,30 +67,21 @@ impl ServerArgs {
         LogOptions { format: log.format.or(format), ..log }.start(&default);
         let properties = loaded?;
         log_unused_config(&properties);
-        let is_advertised = properties.get("advertised.listeners").is_some();
         let node = node_process::configure(&properties)?;
-        let address = node.config().client_address();
-        if let Some(address) =
-            address.filter(|address| self.container && !is_advertised && address.starts_with("localhost:"))
-        {
-            let advice = "set KAFKA_ADVERTISED_LISTENERS to accept remote clients";
-            announce(
-                Level::WARN,
-                &format!("advertising {address}, which only clients on this host can reach; {advice}"),
-            );
+        if self.container {
+            container::warn(node.config());
         }
         let directories = node.config().directories();
         let served = block_on_real(async {
             let signals = NodeSignals::install()?;
             if self.container {
-                let cluster_id = variable("CLUSTER_ID").filter(|id| !id.is_empty());
-                node.format(cluster_id.as_deref().unwrap_or(environment::CLUSTER_ID), true, &[]).await?;
+                container::format(&node).await?;
             }
-            node_process::serve(&node, signals, || {
-                let clients = node
-                    .config()
-                    .client_address()
-                    .map_or(String::new(), |address| format!(", serving clients at {address}"));
+            node_process::serve(&node, signals, |address| {
+                if self.container {
+                    container::announce_start(node.config());
+                }
+                let clients = address.map_or(String::new(), |address| format!(", serving clients at {address}"));
                 announce(Level::INFO, &format!("node {} is ready{clients}", node.config().id));
             })
             .await
@@ -104,12 +97,10 @@ impl ServerArgs {
     }
 
     fn properties(&self) -> Result<Properties, CliError> {
-        let mut properties = match &self.config {
-            Some(config) => load(config)?,
-            None => load_container(Path::new(CONTAINER_CONFIG))?,
-        };
-        apply_overrides(&mut properties, &self.overrides)?;
-        Ok(properties)
+        match &self.config {
+            Some(config) => load(Some(config), &self.overrides),
+            None => container::load(&self.overrides),
+        }
     }
 }
 
@@ -160,45 +151,6 @@ fn restart_when_space_is_available(
     Err(restart_process())
 }
 
-/// Loads the configuration as Kafka's container images do: the file if it exists, then the environment variables. If
-/// neither sets a Kafka key, the image's defaults apply.
-fn load_container(file: &Path) -> Result<Properties, CliError> {
-    let mut properties = if file.is_file() { load(file)? } else { Properties::new() };
-    apply_environment(&mut properties)?;
-    let text = |properties: &Properties, key: &str| properties.get(key).map(|property| property.value.clone());
-    // Keys with the `gregor.` prefix, some of which the image itself sets, do not disable the defaults.
-    if !properties.iter().any(|(key, _)| !key.starts_with("gregor.")) {
-        for (key, value) in environment::IMAGE_DEFAULTS {
-            properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
-        }
-    }
-    let (roles, listeners) = (text(&properties, "process.roles"), text(&properties, "listeners"));
-    if let (None, Some(advertised)) = (listeners, text(&properties, "advertised.listeners"))
-        && roles.as_deref() != Some("controller")
-    {
-        let listeners = environment::wildcard_listeners(&advertised);
-        match properties.variable("advertised.listeners").map(str::to_owned) {
-            Some(variable) => properties.set_from_variable("listeners", &listeners, &variable)?,
-            None => properties.set("listeners", &listeners, PropertyOrigin::Environment)?,
-        }
-    }
-    Ok(properties)
-}
-
-/// Applies `KEY=VALUE` overrides from the command line.
-///
-/// # Errors
-/// Fails if an override is not `KEY=VALUE`, or if its value is invalid for its key.
-pub fn apply_overrides(properties: &mut Properties, pairs: &[String]) -> Result<(), CliError> {
-    for pair in pairs {
-        let (key, value) = pair
-            .split_once('=')
-            .ok_or_else(|| CliError::usage(format!("invalid override '{pair}': expected KEY=VALUE")))?;
-        properties.set(key.trim(), value, PropertyOrigin::CommandLine)?;
-    }
-    Ok(())
-}
-
 /// Logs each configured key that is unknown, has no effect or behaves differently than in Kafka, and each unused
 /// `GREGOR_*` variable.
 fn log_unused_config(properties: &Properties) {
@@ -210,8 +162,11 @@ fn log_unused_config(properties: &Properties) {
             KeyTreatment::Ignored => tracing::warn!(key = name, "Kafka configuration key has no effect in gregor"),
         }
     }
-    for (key, suggestion) in unknown_keys(properties) {
-        tracing::warn!(key = key.as_str(), suggestion = suggestion.as_deref(), "unknown configuration key");
+    for (key, suggestion, advice) in unknown_keys(properties) {
+        match advice {
+            Some(advice) => tracing::warn!(key = key.as_str(), "configuration key was removed in Kafka 4: {advice}"),
+            None => tracing::warn!(key = key.as_str(), suggestion = suggestion.as_deref(), "unknown configuration key"),
+        }
     }
     for variable in unused_variables() {
         let suggestion = environment::replacement(&variable);
@@ -224,11 +179,11 @@ fn log_unused_config(properties: &Properties) {
 }
 
 /// Returns the unknown keys as the user wrote them, each with a suggested correction in the same form: a key or a
-/// variable.
-pub fn unknown_keys(properties: &Properties) -> Vec<(String, Option<String>)> {
+/// variable. A key that Kafka 4 has removed comes with advice.
+pub fn unknown_keys(properties: &Properties) -> Vec<(String, Option<String>, Option<&'static str>)> {
     let as_written = |key: UnknownKey| match properties.variable(&key.name) {
-        Some(variable) => (variable.to_owned(), key.suggestion.map(environment::variable)),
-        None => (key.name, key.suggestion.map(str::to_owned)),
+        Some(variable) => (variable.to_owned(), key.suggestion.map(environment::variable), key.advice),
+        None => (key.name, key.suggestion.map(str::to_owned), key.advice),
     };
     properties.unknown().into_iter().map(as_written).collect()
 }
@@ -237,44 +192,4 @@ pub fn unknown_keys(properties: &Properties) -> Vec<(String, Option<String>)> {
 pub fn unused_variables() -> Vec<String> {
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     names.filter(|name| environment::is_unused(name)).collect()
-}
-
-/// Reads a properties file, and overrides it with the `KAFKA_*` environment variables.
-///
-/// # Errors
-/// Fails if the file is missing or unreadable, or if a value is invalid. The message names the key.
-pub fn load(path: &Path) -> Result<Properties, CliError> {
-    let file = path.display();
-    let mut properties = Properties::new();
-    for (line, key, value) in properties::read_lines(path)? {
-        properties.set_from_line(&key, &value, line).map_err(|error| CliError::new(format!("{file}: {error}")))?;
-    }
-    apply_environment(&mut properties)?;
-    Ok(properties)
-}
-
-/// Applies the `KAFKA_*` environment variables.
-fn apply_environment(properties: &mut Properties) -> Result<(), CliError> {
-    for (variable, value) in std::env::vars_os() {
-        let (Some(variable), Some(value)) = (variable.to_str(), value.to_str()) else { continue };
-        if let Some(key) = environment::property(variable).filter(|key| !key.is_empty()) {
-            let set = properties.set_from_variable(&key, value, variable);
-            set.map_err(|error| CliError::new(format!("environment variable {variable}: {error}")))?;
-        }
-    }
-    if let Some(path) = environment::jaas_file(&std::env::var("KAFKA_OPTS").unwrap_or_default()) {
-        properties.set_from_variable(security::JAAS_FILE, path, "KAFKA_OPTS")?;
-    }
-    for (variable, key) in environment::SECRET_FILES {
-        let Some(name) = std::env::var_os(variable).filter(|name| !name.is_empty()) else { continue };
-        let path = Path::new(environment::SECRETS_DIRECTORY).join(name).display().to_string();
-        let unreadable = |error| CliError::new(format!("environment variable {variable}: {path}: {error}"));
-        let value = if key.ends_with(".location") {
-            path.clone()
-        } else {
-            String::from_utf8_lossy(&security::read_file(&path).map_err(unreadable)?).into_owned()
-        };
-        properties.set_from_variable(key, &value, variable)?;
-    }
-    Ok(())
 }

@@ -68,7 +68,7 @@ pub fn read_directories(node: &Node) -> Result<Vec<(PathBuf, Option<MetaProperti
 
 /// Prints a row for each directory. Returns whether all of them are formatted.
 fn info(config: &Path, output: OutputFormat) -> Result<bool, CliError> {
-    let directories = read_directories(&node_process::configure(&super::server::load(config)?)?)?;
+    let directories = read_directories(&node_process::configure(&super::server::load(Some(config), &[])?)?)?;
     let row = |(directory, meta): &(PathBuf, Option<MetaProperties>)| {
         let meta = meta.as_ref();
         vec![
@@ -89,7 +89,7 @@ impl StorageArgs {
         match self.command {
             Command::RandomUuid => println!("{}", random_cluster_id()),
             Command::Format { cluster_id, config, ignore_formatted, add_scram } => {
-                let node = node_process::configure(&super::server::load(&config)?)?;
+                let node = node_process::configure(&super::server::load(Some(&config), &[])?)?;
                 for directory in
                     block_on_real(node.format(&cluster_id, ignore_formatted, &add_scram)).map_err(format_error)?
                 {

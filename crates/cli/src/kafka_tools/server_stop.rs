@@ -4,7 +4,7 @@ use super::{
     Tool,
     options::{OptionSpec, ToolOptions},
 };
-use crate::{output::CliError, properties};
+use crate::{commands::server::container, environment, output::CliError, properties};
 use rustix::process::getuid;
 use std::{
     collections::BTreeMap,
@@ -34,11 +34,12 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         .collect();
     let current_exe = std::env::current_exe()?;
     let details = ProcessRefreshKind::nothing().with_user(Always).with_exe(Always).with_cmd(Always).with_cwd(Always);
+    let details = details.with_environ(Always);
     let system = System::new_with_specifics(RefreshKind::nothing().with_processes(details.without_tasks()));
     let mut stopped = 0;
     for process in system.processes().values() {
         let Some(config) = server_config(process, &current_exe) else { continue };
-        if matches_filters(&config, &filters) && process.kill_with(Signal::Term) == Some(true) {
+        if matches_filters(process, &config, &filters) && process.kill_with(Signal::Term) == Some(true) {
             stopped += 1;
         }
     }
@@ -72,6 +73,9 @@ fn config_of(arguments: &[String]) -> Option<PathBuf> {
         if argument == "--config" || argument == "-c" {
             return rest.next().map(PathBuf::from);
         }
+        if argument == "--container" {
+            return Some(PathBuf::from(container::CONFIG_FILE));
+        }
         if let Some(file) = argument.strip_prefix("--config=") {
             return Some(PathBuf::from(file));
         }
@@ -79,11 +83,15 @@ fn config_of(arguments: &[String]) -> Option<PathBuf> {
     None
 }
 
-fn matches_filters(config: &Path, filters: &[(&str, &str)]) -> bool {
+fn matches_filters(process: &Process, config: &Path, filters: &[(&str, &str)]) -> bool {
     if filters.is_empty() {
         return true;
     }
-    let pairs: BTreeMap<String, String> = properties::read(config).unwrap_or_default().into_iter().collect();
+    let mut pairs: BTreeMap<String, String> = properties::read(config).unwrap_or_default().into_iter().collect();
+    pairs.extend(process.environ().iter().filter_map(|entry| {
+        let (variable, value) = entry.to_str()?.split_once('=')?;
+        Some((environment::property(variable)?, value.to_owned()))
+    }));
     filters
         .iter()
         .all(|(key, value)| pairs.get(*key).is_some_and(|list| list.split(',').any(|item| item.trim() == *value)))
@@ -103,6 +111,7 @@ mod tests {
         assert_eq!(config("gregor --log info server -c a.properties").as_deref(), Some("a.properties"));
         assert_eq!(config("/opt/kafka-server-start.sh a.properties --override b=c").as_deref(), Some("a.properties"));
         assert_eq!(config("kafka-server-start.sh -daemon a.properties"), None);
+        assert_eq!(config("gregor server --container").as_deref(), Some(container::CONFIG_FILE));
         assert_eq!(config("gregor topic list"), None);
     }
 }

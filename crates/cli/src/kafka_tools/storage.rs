@@ -75,7 +75,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
 
 fn properties(options: &ToolOptions) -> Result<Properties, CliError> {
     let file = options.get("--config").ok_or(OptionError::Missing("--config/-c"))?;
-    server::load(Path::new(file))
+    server::load(Some(Path::new(file)), &[])
 }
 
 fn format(options: &ToolOptions) -> Result<(), CliError> {

@@ -32,11 +32,11 @@ pub enum GroupType {
 
 #[instrumentation::mutate]
 impl GroupType {
-    /// Returns Kafka's name of the type.
+    /// Returns the name of the type in a ListGroups response (`Group.GroupType`).
     pub fn name(self) -> &'static str {
         match self {
-            Self::Classic => "Classic",
-            Self::Consumer => "Consumer",
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
         }
     }
 }

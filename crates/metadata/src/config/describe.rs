@@ -72,8 +72,23 @@ pub fn broker(image: &Image, properties: &Properties, broker: Option<BrokerId>) 
         }
     }
     described.extend(broker.into_iter().flat_map(|broker| listener_overrides(image, properties, broker)));
+    for config in &mut described {
+        hide_provided(properties, &config.name, config.source, &mut config.value);
+        for synonym in &mut config.synonyms {
+            hide_provided(properties, &synonym.name, synonym.source, &mut synonym.value);
+        }
+    }
     described.sort_by(|one, other| one.name.cmp(&other.name));
     described
+}
+
+/// Replaces a static value that config providers have completed with its placeholders. Kafka returns such a value
+/// unless the key is a password.
+fn hide_provided(properties: &Properties, name: &str, source: ConfigSource, value: &mut Option<String>) {
+    let provided = properties.get(name).and_then(|property| property.provided.as_ref());
+    if let (ConfigSource::StaticBroker, Some(provided), Some(value)) = (source, provided, value) {
+        value.clone_from(&provided.written);
+    }
 }
 
 /// Describes the keys with a listener's prefix that are set.

@@ -5,9 +5,11 @@
 //! is already in the metadata log stays in effect. `gregor.config.limits=relaxed` disables the limits, for tests that
 //! need small segments and short timeouts.
 
+use super::effective::{ConfigLayers, broker_long};
 use super::keys::{self, ConfigScope};
 use super::values::{ConfigError, parse_list, parse_long};
 use super::{Properties, PropertyOrigin};
+use crate::image::Image;
 use std::collections::BTreeMap;
 
 /// The minimum segment size (KIP-1030), and the size that each cleaner thread's buffer must exceed.
@@ -50,6 +52,13 @@ const AT_MOST: &[(&str, &str)] = &[
     ("group.consumer.session.timeout.ms", "group.consumer.max.session.timeout.ms"),
 ];
 
+/// The thread counts that one dynamic change may at most halve or double (`DynamicThreadPool`, `SocketServer`,
+/// `LogCleaner`). Kafka also limits `num.recovery.threads.per.data.dir`, which gregor reads only at startup.
+const THREAD_COUNTS: &[&str] =
+    &["background.threads", "log.cleaner.threads", "num.io.threads", "num.network.threads", "num.replica.fetchers"];
+/// The only metrics reporter that Kafka's broker has without a plug-in.
+const JMX_REPORTER: &str = "org.apache.kafka.common.metrics.JmxReporter";
+
 /// Checks a server's static configuration, apart from its listeners and roles (`KafkaConfig.validateValues`).
 ///
 /// # Errors
@@ -81,10 +90,39 @@ pub fn check_broker_change(
             // An unusable value has no effect, and `dynamic::validate` reports it.
             let _ = properties.set(name, value, PropertyOrigin::File);
         }
-        broker_violations(&properties)
+        let mut violations = broker_violations(&properties);
+        violations.extend(reporter_violation(&properties));
+        violations
     };
     let existing = violations(before);
     violations(after).into_iter().find(|violation| !existing.contains(violation)).map_or(Ok(()), Err)
+}
+
+/// Checks the thread counts among the dynamic `changes` of the broker whose static configuration is `properties`.
+///
+/// # Errors
+/// The first count that is less than half or more than double the current one.
+pub fn check_thread_counts(
+    image: &Image,
+    properties: &Properties,
+    changes: &[(&str, Option<&str>)],
+) -> Result<(), ConfigError> {
+    let layers = ConfigLayers::for_broker(image, properties, properties.node_id());
+    let violation = |&(name, value): &(&str, Option<&str>)| {
+        let name = THREAD_COUNTS.iter().copied().find(|key| *key == name && properties.has_kafka_limits())?;
+        let (value, current) = (value?, broker_long(&layers, name));
+        let (low, high) = ((current / 2).max(1), (current * 2).max(1));
+        let reason = format!("One change can at most halve or double the current {current}: write {low} to {high}");
+        (!(low..=high).contains(&parse_long(value)?)).then(|| invalid(name, value, &reason))
+    };
+    changes.iter().find_map(violation).map_or(Ok(()), Err)
+}
+
+/// Rejects a reporter that Kafka could not load either. A properties file may have one, because it was written for a
+/// broker with that plug-in.
+fn reporter_violation(properties: &Properties) -> Option<ConfigError> {
+    let class = properties.list("metric.reporters").into_iter().find(|class| *class != JMX_REPORTER)?;
+    Some(invalid("metric.reporters", class, "gregor cannot load Java plug-ins: read the metrics over HTTP"))
 }
 
 /// Checks an update of a topic's configuration (`LogConfig.validate`). `controller` is the controller's static

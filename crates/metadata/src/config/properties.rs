@@ -3,7 +3,7 @@
 //! Values are validated when they are set, so the typed getters never fail on a stored value. The code that starts a
 //! node populates the configuration in ascending order of precedence.
 
-use super::keys::{self, ConfigKey, ConfigScope, ConfigType, KeyTreatment};
+use super::keys::{self, ConfigKey, ConfigScope, ConfigType, ConfigValidator, KeyTreatment};
 use super::values::{ConfigError, parse_boolean, parse_list, parse_long};
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, fmt};
@@ -41,6 +41,24 @@ pub struct Property {
     pub origin: PropertyOrigin,
     /// The environment variable that set the value, as the user spelled it.
     pub variable: Option<String>,
+    /// Set if config providers supplied a part of the value, which may be a secret.
+    pub provided: Option<ProvidedValue>,
+}
+
+impl Property {
+    /// Returns the value as the user wrote it, without what config providers supplied.
+    pub fn as_written(&self) -> &str {
+        self.provided.as_ref().map_or(&self.value, |provided| &provided.written)
+    }
+}
+
+/// How config providers have completed a value (KIP-421).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProvidedValue {
+    /// The value with its placeholders, such as `${env:PASSWORD}`.
+    pub written: String,
+    /// Each placeholder, with the text that replaced it.
+    pub replacements: Vec<(String, String)>,
 }
 
 /// An unknown configuration key. It is accepted because it may belong to a plugin, but should be reported in a warning.
@@ -50,6 +68,8 @@ pub struct UnknownKey {
     pub name: String,
     /// The closest known key, if the name looks like a typo.
     pub suggestion: Option<&'static str>,
+    /// What to do about a key that Kafka 4 has removed.
+    pub advice: Option<&'static str>,
 }
 
 /// Prefixes of keys that were removed in Kafka 4, each with migration advice.
@@ -77,9 +97,9 @@ impl Properties {
     /// [`Properties::unknown`].
     ///
     /// # Errors
-    /// If the value is invalid for the key, or the key was removed in Kafka 4.
+    /// If the value is invalid for the key.
     pub fn set(&mut self, name: &str, value: &str, origin: PropertyOrigin) -> Result<(), ConfigError> {
-        self.insert(name, Property { value: value.trim().to_owned(), origin, variable: None })
+        self.insert(name, Property { value: value.trim().to_owned(), origin, variable: None, provided: None })
     }
 
     /// Like [`Properties::set`] with the environment as the origin. Also records the variable's name for error
@@ -88,8 +108,8 @@ impl Properties {
     /// # Errors
     /// The same as [`Properties::set`].
     pub fn set_from_variable(&mut self, name: &str, value: &str, variable: &str) -> Result<(), ConfigError> {
-        let variable = Some(variable.to_owned());
-        self.insert(name, Property { value: value.trim().to_owned(), origin: PropertyOrigin::Environment, variable })
+        let (origin, variable) = (PropertyOrigin::Environment, Some(variable.to_owned()));
+        self.insert(name, Property { value: value.trim().to_owned(), origin, variable, provided: None })
     }
 
     /// Like [`Properties::set`] with a line of a file as the origin. After a missing backslash, the "key" is a line of
@@ -109,9 +129,6 @@ impl Properties {
     }
 
     fn insert(&mut self, name: &str, property: Property) -> Result<(), ConfigError> {
-        if let Some((_, advice)) = REMOVED.iter().find(|(removed, _)| name.starts_with(removed)) {
-            return Err(ConfigError::Removed { key: name.to_owned(), advice });
-        }
         if let Some(key) = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name)) {
             key.check(&property.value)?;
         }
@@ -119,6 +136,36 @@ impl Properties {
             self.values.insert(name.to_owned(), property);
         }
         Ok(())
+    }
+
+    /// Records that config providers have completed the value of a key. That hides any free text. It does not hide a
+    /// number, a boolean or one of a key's fixed choices, which clients must be able to parse.
+    pub fn mark_provided(&mut self, name: &str, provided: ProvidedValue) {
+        let key = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name));
+        let is_free_text = key.is_none_or(|key| {
+            matches!(key.kind, ConfigType::Text | ConfigType::List | ConfigType::Class | ConfigType::Password)
+                && key.check == ConfigValidator::Any
+        });
+        if let Some(property) = self.values.get_mut(name).filter(|_| is_free_text) {
+            property.provided = Some(provided);
+        }
+    }
+
+    /// Puts the placeholders back into an error message, for the keys that it mentions. No message has the value of a
+    /// password, and a placeholder for a word that merely equals one would give it away.
+    pub fn redact(&self, message: &str) -> String {
+        let mut redacted = message.to_owned();
+        for (name, property) in self.values.iter().filter(|(name, _)| message.contains(name.as_str())) {
+            let key = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name));
+            let provided = property.provided.as_ref().filter(|_| key.is_some_and(|key| !key.is_sensitive()));
+            for (placeholder, text) in provided.into_iter().flat_map(|provided| &provided.replacements) {
+                // A message may quote one item of a list.
+                for item in parse_list(text) {
+                    redacted = redacted.replace(item, placeholder);
+                }
+            }
+        }
+        redacted
     }
 
     /// A builder form of [`Properties::set`] with command-line precedence, for nodes that are configured
@@ -182,8 +229,10 @@ impl Properties {
         let describe = |name: &String| UnknownKey {
             name: name.clone(),
             suggestion: keys::did_you_mean(ConfigScope::Broker, name),
+            advice: REMOVED.iter().find(|(removed, _)| name.starts_with(removed)).map(|(_, advice)| *advice),
         };
-        let lines = self.stray_lines.iter().map(|line| UnknownKey { name: format!("line {line}"), suggestion: None });
+        let stray = |line: &usize| UnknownKey { name: format!("line {line}"), suggestion: None, advice: None };
+        let lines = self.stray_lines.iter().map(stray);
         self.values.keys().filter(|name| !is_known(name)).map(describe).chain(lines).collect()
     }
 
@@ -259,10 +308,12 @@ impl Properties {
     }
 }
 
-/// Returns whether `name` is a broker key. As in Kafka, a listener's prefix counts only in lower case.
+/// Returns whether `name` is a broker key, or declares a config provider. As in Kafka, a listener's prefix counts only
+/// in lower case.
 fn is_known(name: &str) -> bool {
     let for_listener = keys::find_for_listener(name).filter(|_| name == name.to_lowercase());
-    keys::find(ConfigScope::Broker, name).or(for_listener).is_some()
+    let is_for_provider = name == "config.providers" || name.starts_with("config.providers.");
+    is_for_provider || keys::find(ConfigScope::Broker, name).or(for_listener).is_some()
 }
 
 #[cfg(test)]

@@ -28,14 +28,6 @@ pub enum ConfigError {
         /// The most similar known key, if any.
         suggestion: Option<&'static str>,
     },
-    /// The key was removed from Kafka.
-    #[error("{key} is no longer a setting: {advice}")]
-    Removed {
-        /// The obsolete key that the configuration still sets.
-        key: String,
-        /// Migration advice for the operator.
-        advice: &'static str,
-    },
     /// The keys are read-only: changing them requires a restart.
     #[error("Cannot update these configs dynamically: Set({})", keys.join(", "))]
     ReadOnly {

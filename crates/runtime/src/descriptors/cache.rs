@@ -104,6 +104,11 @@ impl CachedDescriptor {
         self.get_if_open().map_or_else(|| self.reopen(lock(&self.path).as_deref()), Ok)
     }
 
+    /// Returns the file's path, unless the file is removed or is being renamed. Never waits.
+    pub fn path(&self) -> Option<PathBuf> {
+        self.path.try_lock().ok()?.clone()
+    }
+
     /// Records whether the file has unsynced writes.
     pub fn set_dirty(&self, is_dirty: bool) {
         self.is_dirty.store(is_dirty, SeqCst);

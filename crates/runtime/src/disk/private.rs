@@ -15,7 +15,7 @@ impl Disk {
     pub async fn write_private(&self, path: &str, contents: &[u8]) -> io::Result<()> {
         let mut private = fs::File::options();
         private.append(true).create(true).mode(0o600);
-        either!(&self.0, Backend, real => real.health.call(|| private.open(real.resolve(path)).map(drop))?, _ => ());
+        either!(&self.0, Backend, real => real.call_at(path, |path| private.open(path).map(drop))?, _ => ());
         let file = self.open(path, OpenMode::Create)?;
         file.truncate(0)?;
         file.append(contents)?;
@@ -29,7 +29,7 @@ impl Disk {
     pub fn make_directory_private(&self, path: &str) -> io::Result<()> {
         let private = fs::Permissions::from_mode(0o700);
         either!(&self.0, Backend,
-            real => real.health.call(|| fs::set_permissions(real.resolve(path), private)),
+            real => real.call_at(path, |path| fs::set_permissions(path, private)),
             _ => Ok(()))
     }
 }

@@ -69,6 +69,14 @@ impl SyncHistory {
     }
 }
 
+/// Adds the path to an error of the operating system, and keeps its kind.
+pub(super) fn name_path(error: io::Error, path: &Path) -> io::Error {
+    if error.raw_os_error().is_none() {
+        return error;
+    }
+    io::Error::new(error.kind(), format!("{error} at {}", path.display()))
+}
+
 impl RealDisk {
     pub fn new(root: PathBuf) -> Self {
         let threads = |count| Arc::new(Semaphore::new(count));
@@ -107,6 +115,12 @@ impl RealDisk {
         self.root.join(path)
     }
 
+    /// Makes a call with a resolved path, which its error then names.
+    pub fn call_at<T>(&self, path: &str, call: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+        let path = self.resolve(path);
+        self.health.call(|| call(&path)).map_err(|error| name_path(error, &path))
+    }
+
     pub async fn run<T: Send + 'static>(
         &self,
         kind: DiskWork,
@@ -137,11 +151,11 @@ impl RealDisk {
     pub fn open(self: &Arc<Self>, path: &str, mode: OpenMode, is_writable: bool) -> io::Result<Arc<RealFile>> {
         let mut options = fs::File::options();
         options.create(mode == OpenMode::Create).create_new(mode == OpenMode::CreateNew);
-        let (descriptor, length) = self.health.call(|| {
+        let (descriptor, length) = self.call_at(path, |path| {
             if is_writable && self.root_descriptor.get().is_none() {
                 let _ = self.root_descriptor.set(retry_while_busy(|| fs::File::open(self.root.join(".")))?);
             }
-            CachedDescriptor::open(&self.health, self.resolve(path), &mut options, is_writable)
+            CachedDescriptor::open(&self.health, path.to_owned(), &mut options, is_writable)
         })?;
         Ok(Arc::new(RealFile::new(self.clone(), descriptor, length)))
     }
@@ -158,7 +172,7 @@ impl RealDisk {
     }
 
     pub fn remove(&self, path: &str, removal: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
-        self.health.call(|| descriptors::remove(&self.resolve(path), removal))
+        self.call_at(path, |path| descriptors::remove(path, removal))
     }
 
     /// Removes a directory. For a large log that can take longer than the disk's timeout, so each file counts.
@@ -191,8 +205,8 @@ impl RealDisk {
     }
 
     pub fn sync_directory(&self, path: &str) -> io::Result<()> {
-        self.health.call(|| {
-            let directory = retry_while_busy(|| fs::File::open(self.resolve(path)))?;
+        self.call_at(path, |path| {
+            let directory = retry_while_busy(|| fs::File::open(path))?;
             self.timed_sync(|| directory.sync_all())
         })
     }
@@ -202,13 +216,13 @@ impl RealDisk {
         let disk = self.clone();
         let replace = move || {
             let _guard = guard;
-            let temporary = disk.resolve(&format!("{path}.tmp"));
-            disk.health.call(|| {
-                let file = retry_while_busy(|| fs::File::create(&temporary))?;
+            let temporary = format!("{path}.tmp");
+            disk.call_at(&temporary, |temporary| {
+                let file = retry_while_busy(|| fs::File::create(temporary))?;
                 retry_while_busy(|| file.write_all_at(&contents, 0))?;
                 disk.timed_sync(|| file.sync_data())
             })?;
-            disk.health.call(|| descriptors::rename(&temporary, &disk.resolve(&path)))?;
+            disk.call_at(&path, |path| descriptors::rename(&disk.resolve(&temporary), path))?;
             disk.sync_directory(parent(&path))
         };
         self.run(DiskWork::Sync, replace).await?
@@ -248,8 +262,16 @@ impl RealFile {
         Self::new(disk, descriptor, 0)
     }
 
-    /// Makes a call with the descriptor, which is reopened if necessary.
+    /// Makes a call with the descriptor, which is reopened if necessary. An error names the file.
     pub fn call<T>(&self, call: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
+        self.call_unnamed(call).map_err(|error| match self.descriptor.path() {
+            Some(path) => name_path(error, &path),
+            None => error,
+        })
+    }
+
+    /// Like [`Self::call`], for a call whose error may be that of a socket.
+    pub fn call_unnamed<T>(&self, call: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
         self.disk.health.call(|| call(&*self.descriptor.get()?))
     }
 
@@ -363,6 +385,19 @@ mod tests {
         assert!(SyncHistory::sync(&history, descriptors::tick(), fails).is_err());
         let repeated = SyncHistory::sync(&history, descriptors::tick(), || Ok(()));
         assert_eq!(repeated.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
+
+    #[test]
+    fn error_names_path_and_keeps_kind() {
+        let root = tempfile::tempdir().unwrap();
+        let disk = Arc::new(RealDisk::new(root.path().to_owned()));
+        let names =
+            |error: &io::Error, name| error.to_string().ends_with(&format!(" at {}", root.path().join(name).display()));
+        let missing = disk.open("missing", OpenMode::Existing, true).err().unwrap();
+        assert!(missing.kind() == io::ErrorKind::NotFound && names(&missing, "missing"), "{missing}");
+        disk.open("f", OpenMode::Create, true).unwrap();
+        let read_only = disk.open("f", OpenMode::Existing, false).unwrap().write(b"x", None).unwrap_err();
+        assert!(names(&read_only, "f"), "{read_only}");
     }
 
     #[cfg(target_os = "linux")]

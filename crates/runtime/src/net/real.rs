@@ -8,14 +8,16 @@ use std::{
     cell::Cell,
     collections::VecDeque,
     io::{self, IoSlice},
-    net::SocketAddr,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Arc,
 };
 use tokio::{
     io::Interest,
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
 };
 
+/// The number of connections that may wait to be accepted on a dual-stack listener.
+const BACKLOG: u32 = 1_024;
 /// The maximum number of buffers in one vectored write.
 const IO_SLICES_MAX: usize = 64;
 /// The maximum size of one `sendfile` call, so that one connection does not occupy a worker thread for long.
@@ -57,9 +59,33 @@ pub(super) async fn connect(address: &str) -> io::Result<(RealReadHalf, RealWrit
     split(TcpStream::connect(address).await?)
 }
 
+/// Listens on all IPv4 and IPv6 addresses with one socket, whatever the value of `net.ipv6.bindv6only` is.
+fn listen_dual_stack(port: u16) -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v6()?;
+    rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv6Addr::UNSPECIFIED, port).into())?;
+    socket.listen(BACKLOG)
+}
+
+/// Returns the IPv4 address for which a dual-stack socket reports `::ffff:a.b.c.d`, and any other address unchanged.
+pub(super) fn canonical(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}
+
 impl RealListener {
     pub(super) async fn bind(address: &str) -> io::Result<Self> {
-        let socket = TcpListener::bind(address).await?;
+        let socket = match address.strip_prefix(':').and_then(|port| port.parse::<u16>().ok()) {
+            Some(port) => match listen_dual_stack(port) {
+                // The host has no IPv6.
+                Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
+                    TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?
+                }
+                listening => listening?,
+            },
+            None => TcpListener::bind(address).await?,
+        };
         let address = socket.local_addr()?;
         Ok(Self { socket, address })
     }
@@ -78,7 +104,7 @@ impl RealListener {
                 Err(error) => return Err(error),
             };
             if let Ok((read, write)) = split(stream) {
-                return Ok((read, write, from));
+                return Ok((read, write, canonical(from)));
             }
         }
     }

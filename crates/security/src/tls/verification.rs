@@ -7,7 +7,7 @@
 use super::ClientAuth;
 use crate::certificate::CertificateInfo;
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
     client::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
@@ -19,7 +19,11 @@ use rustls::{
         danger::{ClientCertVerified, ClientCertVerifier},
     },
 };
-use std::sync::Arc;
+use std::{io, sync::Arc};
+
+/// The cure for a certificate of X.509 version 1, which rustls does not verify. Any extension makes it version 3.
+pub(super) const VERSION_1_ADVICE: &str = "sign it again with `openssl x509 -in OLD.crt -CA ca.crt -CAkey ca.key \
+     -days 365 -extfile <(echo subjectAltName=DNS:HOST) -out NEW.crt`";
 
 #[derive(Debug)]
 struct TrustStore {
@@ -90,6 +94,15 @@ impl ClientVerifier {
     }
 }
 
+/// Rejects a certificate of X.509 version 1 with advice, where rustls would only say `UnsupportedCertVersion`.
+fn check_version(certificate: &CertificateDer<'_>) -> Result<(), Error> {
+    if CertificateInfo::parse(certificate).is_some_and(|info| info.is_version_1()) {
+        let reason = io::Error::other(format!("the peer has an X.509 v1 certificate: {VERSION_1_ADVICE}"));
+        return Err(Error::Other(OtherError(Arc::new(reason))));
+    }
+    Ok(())
+}
+
 /// Implements the methods that check a handshake's signature, which are the same in both traits.
 macro_rules! signature_checks {
     () => {
@@ -121,6 +134,7 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        check_version(certificate)?;
         let (parsed, TrustStore { roots, algorithms, .. }) = (ParsedCertificate::try_from(certificate)?, &self.store);
         if !self.store.contains(certificate, now) {
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms.all)?;
@@ -151,6 +165,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        check_version(certificate)?;
         if self.store.contains(certificate, now) {
             return Ok(ClientCertVerified::assertion());
         }

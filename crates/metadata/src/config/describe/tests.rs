@@ -124,3 +124,17 @@ fn broker_description_lists_listener_overrides_and_hides_their_secrets() {
     assert_eq!(values, [(jaas, None, true), (store, Some("new"), false)]);
     assert!(!format!("{configs:?}").contains("secret"));
 }
+
+#[test]
+fn broker_description_has_no_text_from_config_provider() {
+    let mut properties = Properties::new();
+    for (name, text) in [("broker.rack", "secret"), ("ssl.key.password", "secret"), ("num.partitions", "7")] {
+        properties = properties.with(name, text).expect("a valid value");
+        let provided = crate::config::ProvidedValue { written: "${env:A}".to_owned(), replacements: Vec::new() };
+        properties.mark_provided(name, provided);
+    }
+    let configs = broker(&Image::default(), &properties, Some(BrokerId(1)));
+    assert_eq!(with_synonyms(&configs, "broker.rack"), "4:${env:A} 4:broker.rack=${env:A}");
+    assert_eq!(with_synonyms(&configs, "ssl.key.password"), "4:null 4:ssl.key.password=null");
+    assert!(with_synonyms(&configs, "num.partitions").starts_with("4:7 "));
+}

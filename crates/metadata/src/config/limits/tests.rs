@@ -90,3 +90,17 @@ fn change_checks_ignore_violation_when_already_stored() {
     assert!(broker("log.segment.bytes=1024 log.retention.ms=0").is_err());
     assert!(broker("log.segment.bytes=2048").is_err());
 }
+
+#[test]
+fn thread_count_can_at_most_halve_or_double_its_static_value() {
+    let broker = properties("node.id=1 num.io.threads=32");
+    let accepts = |count| check_thread_counts(&Image::default(), &broker, &[("num.io.threads", Some(count))]).is_ok();
+    assert_eq!(["15", "16", "64", "65"].map(accepts), [false, true, true, false]);
+}
+
+#[test]
+fn reporter_plug_in_is_rejected_only_in_dynamic_change() {
+    let (config, none) = ("metric.reporters=no.such.Reporter", BTreeMap::new());
+    assert_eq!(check_static(&properties(config)), Ok(()));
+    assert!(check_broker_change(&Properties::new(), &none, &configs(config)).is_err());
+}

@@ -32,11 +32,28 @@ fn set_rejects_invalid_value_without_changing_state() {
 }
 
 #[test]
-fn set_rejects_removed_key_with_migration_advice() {
+fn removed_key_is_accepted_and_reported_with_migration_advice() {
+    for name in ["zookeeper.connect", "inter.broker.protocol.version"] {
+        let unknown = Properties::new().with(name, "3.9").expect("the key is accepted").unknown();
+        assert!(
+            matches!(&unknown[..], [key] if key.advice.is_some_and(|advice| advice.contains("delete it"))),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn redaction_restores_placeholders_of_mentioned_keys_except_passwords() {
     let mut properties = Properties::new();
-    let error =
-        properties.set("zookeeper.connect", "localhost:2181", PropertyOrigin::File).expect_err("the key is rejected");
-    insta::assert_snapshot!(error, @"zookeeper.connect is no longer a setting: there is no ZooKeeper; delete it, and name the controllers in controller.quorum.voters");
+    for (name, text) in [("listeners", "hunter2,other"), ("ssl.key.password", "kafka")] {
+        properties.set(name, text, PropertyOrigin::File).expect("any text is valid");
+        let replacements = vec![("${env:A}".to_owned(), text.to_owned())];
+        properties.mark_provided(name, ProvidedValue { written: "${env:A}".to_owned(), replacements });
+    }
+    assert_eq!(properties.redact("listeners has 'hunter2'"), "listeners has '${env:A}'");
+    for message in ["ssl.key.password does not open /etc/kafka/key", "the other node is down"] {
+        assert_eq!(properties.redact(message), message);
+    }
 }
 
 #[test]

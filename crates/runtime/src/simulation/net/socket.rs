@@ -48,7 +48,7 @@ fn resolve(sim: &Simulation, process: ProcessId, address: &str) -> io::Result<So
     let ip = match host.parse::<IpAddr>() {
         Ok(ip) if ip.is_loopback() || ip.is_unspecified() => own,
         Ok(ip) => ip,
-        Err(_) if host == "localhost" => own,
+        Err(_) if host == "localhost" || host.is_empty() => own,
         Err(_) => nodes.iter().find(|node| node.name == host).map(|node| node.ip).ok_or_else(unknown)?,
     };
     Ok(SocketAddr::new(ip, port))

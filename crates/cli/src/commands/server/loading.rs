@@ -1,0 +1,114 @@
+//! Loads a node's static configuration: its properties file, then the `KAFKA_*` variables, then the command line.
+
+use crate::{config_providers::ConfigProviders, environment, output::CliError, properties};
+use metadata::config::{ConfigError, Properties, PropertyOrigin};
+use std::path::Path;
+
+/// One key with its value, as the user wrote them.
+struct Setting<'a> {
+    key: String,
+    value: String,
+    source: SettingSource<'a>,
+}
+
+enum SettingSource<'a> {
+    Line(&'a Path, usize),
+    Variable(String),
+    CommandLine,
+}
+
+/// Reads a properties file, overrides it with the `KAFKA_*` environment variables and the `KEY=VALUE` `overrides`, and
+/// expands the placeholders of config providers.
+///
+/// # Errors
+/// Fails if the file is missing or unreadable, or if a value is invalid. The message names the key.
+pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<Properties, CliError> {
+    let mut settings = Vec::new();
+    if let Some(file) = file {
+        let lines = properties::read_lines(file)?.into_iter();
+        settings.extend(lines.map(|(line, key, value)| Setting {
+            key,
+            value,
+            source: SettingSource::Line(file, line),
+        }));
+    }
+    settings.extend(from_environment()?);
+    for pair in overrides {
+        let (key, value) = pair
+            .split_once('=')
+            .ok_or_else(|| CliError::usage(format!("invalid override '{pair}': expected KEY=VALUE")))?;
+        settings.push(Setting { key: key.trim().into(), value: value.into(), source: SettingSource::CommandLine });
+    }
+    let providers = ConfigProviders::new(settings.iter().map(|it| (it.key.as_str(), it.value.as_str())));
+    let mut properties = Properties::new();
+    for (at, setting) in settings.iter().enumerate() {
+        // The placeholder of a value that is overridden need not have a value.
+        if providers.has_placeholder(&setting.value) && settings[at + 1..].iter().any(|later| later.key == setting.key)
+        {
+            continue;
+        }
+        setting.apply(&providers, &mut properties).map_err(|reason| match &setting.source {
+            SettingSource::Line(file, _) => CliError::new(format!("{}: {reason}", file.display())),
+            SettingSource::Variable(variable) => CliError::new(format!("environment variable {variable}: {reason}")),
+            SettingSource::CommandLine => CliError::new(reason),
+        })?;
+    }
+    Ok(properties)
+}
+
+impl Setting<'_> {
+    fn apply(&self, providers: &ConfigProviders<'_>, properties: &mut Properties) -> Result<(), String> {
+        let Some((value, provided)) = providers.expand(&self.key, self.value.trim())? else {
+            return self.set(&self.value, properties).map_err(|error| error.to_string());
+        };
+        if let Err(mut error) = self.set(&value, properties) {
+            if let ConfigError::Invalid { value, .. } = &mut error {
+                *value = provided.written;
+            }
+            return Err(error.to_string());
+        }
+        properties.mark_provided(&self.key, provided);
+        Ok(())
+    }
+
+    fn set(&self, value: &str, properties: &mut Properties) -> Result<(), ConfigError> {
+        match &self.source {
+            SettingSource::Line(_, line) => properties.set_from_line(&self.key, value, *line),
+            SettingSource::Variable(variable) => properties.set_from_variable(&self.key, value, variable),
+            SettingSource::CommandLine => properties.set(&self.key, value, PropertyOrigin::CommandLine),
+        }
+    }
+}
+
+/// Returns the settings of the `KAFKA_*` environment variables, in ascending order of precedence.
+fn from_environment<'a>() -> Result<Vec<Setting<'a>>, CliError> {
+    let setting = |key: &str, value: &str, variable: &str| Setting {
+        key: key.to_owned(),
+        value: value.to_owned(),
+        source: SettingSource::Variable(variable.to_owned()),
+    };
+    let mut variables: Vec<(String, String)> = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect();
+    variables.sort_by_key(|(name, _)| environment::is_bitnami(name));
+    let mut settings = Vec::new();
+    for (variable, value) in &variables {
+        let key = environment::property(variable).filter(|key| !key.is_empty());
+        settings.extend(key.map(|key| setting(&key, value, variable)));
+    }
+    if let Some(path) = environment::jaas_file(&std::env::var("KAFKA_OPTS").unwrap_or_default()) {
+        settings.push(setting(security::JAAS_FILE, path, "KAFKA_OPTS"));
+    }
+    for (variable, key) in environment::SECRET_FILES {
+        let Some(name) = std::env::var_os(variable).filter(|name| !name.is_empty()) else { continue };
+        let path = Path::new(environment::SECRETS_DIRECTORY).join(name).display().to_string();
+        let unreadable = |error| CliError::new(format!("environment variable {variable}: {path}: {error}"));
+        let value = if key.ends_with(".location") {
+            path.clone()
+        } else {
+            String::from_utf8_lossy(&security::read_file(&path).map_err(unreadable)?).into_owned()
+        };
+        settings.push(setting(key, &value, variable));
+    }
+    Ok(settings)
+}

@@ -1,0 +1,46 @@
+//! `kafka-cluster` (`org.apache.kafka.tools.ClusterTool`).
+
+use super::{
+    Tool, ToolClientConfig, broker_message,
+    options::{OptionError, OptionSpec, ToolOptions},
+};
+use crate::output::CliError;
+use client::BrokerId;
+use runtime::task::block_on_real;
+use std::process::ExitCode;
+
+pub const TOOL: Tool = Tool {
+    name: "kafka-cluster",
+    about: "The Kafka cluster tool. Its commands are cluster-id and unregister.",
+    options: OPTIONS,
+    unsupported: &[("--bootstrap-controller", USE_BROKER), ("-C", USE_BROKER)],
+    log: Some("error"),
+    run,
+};
+
+const USE_BROKER: &str = "use --bootstrap-server with the address of a broker";
+const OPTIONS: &[OptionSpec] = &[
+    OptionSpec::value(&["--bootstrap-server", "-b"], "HOST:PORT,..", "The Kafka servers to connect to."),
+    OptionSpec::value(&["--command-config", "--config", "-c"], "FILE", "Property file with client configs."),
+    OptionSpec::value(&["--id", "-i"], "ID", "The broker to unregister."),
+];
+
+fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
+    let unregistered = match &options.positional[..] {
+        [command] if command == "cluster-id" => None,
+        [command] if command == "unregister" => Some(options.number::<i32>("--id")?.ok_or(OptionError::Missing("id"))?),
+        _ => return Err(CliError::new("specify one command: cluster-id or unregister")),
+    };
+    let config = ToolClientConfig::new(options)?;
+    block_on_real(async {
+        let admin = config.admin();
+        match unregistered {
+            None => println!("Cluster ID: {}", admin.describe_cluster().await?.cluster_id),
+            Some(id) => {
+                admin.unregister_broker(BrokerId(id)).await.map_err(|error| CliError::new(broker_message(&error)))?;
+                println!("Broker {id} is no longer registered.");
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    })
+}

@@ -1,0 +1,242 @@
+"""Runs the services of Compose files in the container image, without a container engine.
+
+The last stage of the Dockerfile is carried out in a directory. BusyBox and bash of this host stand in for Alpine. A
+container is a copy of that directory, with its own namespaces for mounts, processes, the network and the host name.
+"""
+
+import itertools
+import json
+import re
+import shutil
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+import psutil
+import pytest
+import yaml
+
+from processes import run
+
+pytestmark = pytest.mark.image
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+SERVICES = yaml.safe_load((HERE / "image.yml").read_text())["services"]
+SERVICES["single"] = yaml.safe_load((ROOT / "packaging/compose/single.yml").read_text())["services"]["broker"]
+TESTCONTAINERS_READY = "Transitioning from RECOVERY to RUNNING"
+#: Mounts the volumes, given as pairs of arguments up to `--`, and runs the remaining arguments.
+START = """
+    ip link set lo up; hostname "$1"; root=$2; shift 2
+    mount --bind "$root" "$root"; mount -t proc proc "$root/proc"; mount --rbind /dev "$root/dev"
+    while [ "$1" != -- ]; do mount --bind "$1" "$root$2"; shift 2; done; shift
+    exec "$@"
+"""
+
+
+def copy_program(source, root, target):
+    """Copies a program of this host with its shared libraries."""
+    libraries = re.findall(r"(/\S+) \(0x", subprocess.run(["ldd", source], capture_output=True, text=True).stdout)
+    for path, copy in [(source, target), *zip(libraries, libraries)]:
+        (root / copy[1:]).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(path, root / copy[1:])
+
+
+def wait_until(condition, describe):
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline, describe()
+        time.sleep(0.2)
+
+
+class Image:
+    """The file system and the settings that the last stage of the Dockerfile results in."""
+
+    def __init__(self, gregor, root):
+        self.root, self.environment, self.volumes = root, {}, []
+        for name in "bin", "sbin", "usr/bin", "usr/sbin", "etc", "proc", "dev", "tmp":
+            (root / name).mkdir(parents=True)
+        (root / "tmp").chmod(0o1777)
+        copy_program(shutil.which("busybox"), root, "/bin/busybox")
+        for applet in set(run("busybox", "--list").split()) - {"busybox"}:
+            (root / "bin" / applet).symlink_to("busybox")
+        stage = (ROOT / "packaging/docker/Dockerfile").read_text().rsplit("\nFROM ", 1)[1]
+        for line in stage.splitlines()[1:]:
+            self.carry_out(gregor, line.split())
+
+    def carry_out(self, gregor, words):
+        match words:
+            case [] | ["#", *_] | ["EXPOSE", *_]:
+                pass
+            case ["RUN", "apk", "add", "--no-cache", program]:
+                copy_program(shutil.which(program), self.root, f"/bin/{program}")
+            case ["RUN", *command]:
+                script = 'mount -t proc proc "$0/proc" && exec chroot "$0" /bin/sh -c "$1"'
+                run("unshare", "--mount", "sh", "-c", script, self.root, " ".join(command))
+            case ["COPY", "--from=build", "/usr/bin/gregor", target]:
+                copy_program(gregor, self.root, target)
+            case ["COPY", source, target]:
+                shutil.copytree(ROOT / source, self.root / target[1:])
+            case ["ENV", *pairs]:
+                self.environment.update(pair.split("=", 1) for pair in pairs)
+            case ["USER", user]:
+                self.user = user
+            case ["VOLUME", path]:
+                self.volumes.append(path)
+            case ["HEALTHCHECK", *rest]:
+                self.health_check = json.loads(" ".join(rest[rest.index("CMD") + 1 :]))
+            case ["CMD", *command]:
+                self.command = json.loads(" ".join(command))
+            case _:
+                pytest.fail(f"this test cannot carry out {words}")
+
+
+class Container:
+    """A running service. Its named volumes are in `work`, and all else is in `directory`."""
+
+    def __init__(self, image, service, work, directory):
+        self.root, self.log = directory / "root", directory / "log"
+        directory.mkdir()
+        # Links suffice, because the user of a container can change no file of the image.
+        run("cp", "-a", "--link", image.root, self.root)
+        host = service.get("hostname", "kafka")
+        (self.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n::1 localhost\n127.0.0.2 {host}\n")
+        volumes = {path: directory / f"anonymous-{index}" for index, path in enumerate(image.volumes)}
+        volumes |= {path: work / name for name, path in (entry.split(":") for entry in service.get("volumes", []))}
+        for path, volume in volumes.items():
+            # As in Docker, a new volume is a copy of the image's directory, or else belongs to root.
+            (self.root / path[1:]).mkdir(parents=True, exist_ok=True)
+            if not volume.exists():
+                run("cp", "-a", self.root / path[1:], volume)
+        variables = {**image.environment, **service.get("environment", {}), "INTEROP_WORK": work}
+        self.enter = ["chroot", f"--userspec={image.user}", self.root, "/bin/env", "-i"]
+        self.enter += [f"{name}={value}" for name, value in variables.items()]
+        mounts = [word for path, volume in volumes.items() for word in (volume, path)]
+        command = ["unshare", "--mount", "--net", "--uts", "--pid", "--kill-child", "sh", "-ec", START, "sh", host]
+        command += [self.root, *mounts, "--", *self.enter, *service.get("command", image.command)]
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen([str(word) for word in command], stdout=log, stderr=log)
+
+    def first_process(self):
+        return psutil.Process(self.process.pid).children()[0]
+
+    def execute(self, *command, **options):
+        """Runs a command as `docker exec` does."""
+        assert self.process.poll() is None, self.log.read_text()
+        words = ["nsenter", "--target", self.first_process().pid, "--mount", "--net", "--uts", "--pid", *self.enter]
+        words = [str(word) for word in [*words, *command]]
+        return subprocess.run(words, capture_output=True, text=True, timeout=60, **options)
+
+    def shell(self, script, **options):
+        """Returns the output of a script that must succeed."""
+        result = self.execute("bash", "-ec", script, **options)
+        assert result.returncode == 0, f"{script}\n{result.stdout}{result.stderr}{self.log.read_text()}"
+        return result.stdout
+
+    def wait_for_log(self, text):
+        def has_logged():
+            has_exited = self.process.poll() is not None
+            assert text in self.log.read_text() or not has_exited, self.log.read_text()
+            return text in self.log.read_text()
+
+        wait_until(has_logged, self.log.read_text)
+
+    def stop(self):
+        self.first_process().send_signal(signal.SIGTERM)
+        assert self.process.wait(60) == 0, self.log.read_text()
+
+
+@pytest.fixture(scope="module")
+def image(gregor, require, tmp_path_factory):
+    for tool in "busybox", "ip", "nsenter", "unshare":
+        require(tool)
+    root = tmp_path_factory.mktemp("image") / "root"
+    yield Image(gregor, root)
+    shutil.rmtree(root)
+
+
+@pytest.fixture
+def start(image, work):
+    """`start(service)` starts a new container, which shares only the named volumes with the earlier ones."""
+    numbers = itertools.count()
+    return lambda service: Container(image, service, work, work / f"container-{next(numbers)}")
+
+
+def wait_until_healthy(container, image):
+    container.wait_for_log("Kafka Server started")
+    wait_until(lambda: container.execute(*image.health_check).returncode == 0, container.log.read_text)
+
+
+@pytest.mark.parametrize("name", [name for name, service in SERVICES.items() if "volumes" in service])
+def test_image_keeps_records_when_container_is_replaced(image, start, name):
+    service = SERVICES[name]
+    server = f"--bootstrap-server {service.get('x-bootstrap', 'localhost:9092')}"
+    first = start(service)
+    wait_until_healthy(first, image)
+    first.shell(f"/opt/kafka/bin/kafka-topics.sh {server} --create --topic orders")
+    first.shell(f"kafka-console-producer {server} --topic orders", input="one\ntwo\n")
+    first.stop()
+    assert not re.search("not on a volume|unknown configuration key", first.log.read_text())
+    second = start(service)
+    wait_until_healthy(second, image)
+    consume = f"kafka-console-consumer.sh {server} --topic orders --group readers --from-beginning --max-messages 2"
+    assert second.shell(consume) == "one\ntwo\n"
+
+
+def test_image_is_healthy_as_controller_only_with_majority(image, start):
+    wait_until_healthy(start(SERVICES["controller"]), image)
+    voters = {"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@kafka:9093,2@kafka:9094,3@kafka:9095"}
+    alone = start({"environment": SERVICES["controller"]["environment"] | voters})
+    alone.wait_for_log("Kafka Server started")
+    assert "503" in alone.execute(*image.health_check).stderr
+
+
+def test_image_passes_usual_health_checks_with_mapped_port(image, start):
+    container = start(SERVICES["mapped-port"])
+    wait_until_healthy(container, image)
+    container.shell(": </dev/tcp/localhost/9092")
+    assert "localhost:32768 (id: 1" in container.shell("kafka-broker-api-versions --bootstrap-server localhost:9092")
+    assert "\tProduce(0): 0 to " in container.shell("kafka-broker-api-versions.sh --bootstrap-server kafka:9093")
+    assert container.shell("kafka-cluster cluster-id -b kafka:9093") == "Cluster ID: 5L6g3nShT-eMCtK--X86sw\n"
+    assert container.execute("kafka-broker-api-versions", "--bootstrap-server", "localhost:1").returncode == 1
+
+
+def test_image_starts_as_testcontainers_starts_it(start):
+    """`KafkaContainer` copies a script into the container once it knows the mapped port."""
+    script = "/tmp/testcontainers_start.sh"
+    environment = dict(SERVICES["mapped-port"]["environment"])
+    advertised = environment.pop("KAFKA_ADVERTISED_LISTENERS")
+    command = ["sh", "-c", f"echo waiting; while [ ! -f {script} ]; do sleep 0.1; done; {script}"]
+    container = start({"environment": environment, "command": command})
+    container.wait_for_log("waiting")
+    text = f"#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS={advertised}\n/etc/kafka/docker/run \n"
+    container.shell(f"cat >/tmp/new; chmod 777 /tmp/new; mv /tmp/new {script}", input=text)
+    container.wait_for_log(TESTCONTAINERS_READY)
+    container.shell("kafka-server-stop.sh --node-id 1")
+    assert container.process.wait(60) == 0
+
+
+def test_image_names_directory_that_is_lost_or_not_writable(start):
+    environment = SERVICES["volume-without-log-dirs"]["environment"]
+    start({"environment": environment | {"KAFKA_LOG_DIRS": "/tmp/logs"}}).wait_for_log("/tmp/logs is not on a volume")
+    denied = start({"environment": environment | {"KAFKA_LOG_DIRS": "/data"}, "volumes": ["foreign:/data"]})
+    assert denied.process.wait(60) == 1
+    assert re.search(r"Permission denied .*/data/meta.properties.*the user 1000", denied.log.read_text())
+
+
+def test_image_never_reveals_what_config_provider_has_read(image, start):
+    container = start(SERVICES["providers"])
+    wait_until_healthy(container, image)
+    configs = "kafka-configs.sh --bootstrap-server kafka:9092 --entity-type brokers --entity-name 1"
+    # A dynamic config is not expanded, although the node has this provider.
+    dynamic = "max.connections.per.ip.overrides=${env:SECRET}"
+    container.execute("bash", "-c", f"{configs} --alter --add-config '{dynamic}'")
+    assert container.execute("bash", "-c", f"{configs} --alter --add-config 'log.retention.ms=${{env:ID}}'").returncode
+    described = container.shell(f"{configs} --describe --all")
+    assert "sasl.kerberos.service.name=${env:SECRET} " in described and " broker.id=1 " in described
+    for key in "KAFKA_NUM_PARTITIONS", "KAFKA_LISTENERS":
+        failed = start({"environment": SERVICES["providers"]["environment"] | {key: "${env:SECRET}"}})
+        assert failed.process.wait(60) == 1
+        assert "${env:SECRET}" in failed.log.read_text() and "hunter2" not in failed.log.read_text()
+    assert "hunter2" not in described + container.log.read_text()
