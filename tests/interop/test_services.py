@@ -222,8 +222,8 @@ def test_junit_file_and_report_explain_the_failure(sim):
         pytest.param([], ["true"], "exited with code 0", None, id="succeeds_at_once"),
         pytest.param([], ["sh", "-c", "echo waiting >&2; sleep 600"], "did not connect", "waiting", id="silent"),
         pytest.param([], python("router"), "without any fault", "JSONDecodeError", id="crashes_on_input"),
-        pytest.param(["--check", "echo wrong sum >&2; false"], RELAY, "without any fault", "wrong sum", id="check_fails"),
-        pytest.param(["--setup", "echo no database >&2; false"], RELAY, "setup", "no database", id="setup_fails"),
+        pytest.param(["--check", "echo wrong sum >&2; false"], RELAY, "without any fault", "wrong sum", id="check"),
+        pytest.param(["--setup", "echo no database >&2; false"], RELAY, "setup", "no database", id="setup"),
     ],
 )
 def test_unusable_service_gets_one_line_and_its_output(sim, options, command, reason, output):
