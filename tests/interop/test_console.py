@@ -189,7 +189,7 @@ def drive_removal(console):
     console.confirm("gregor topic delete-records", "Deleted all records of orders")
     expect(console.page.locator(".tile").filter(has_text="by their offsets").locator("b")).to_have_text("0")
     console.button("Delete")
-    console.confirm("gregor topic delete orders", "Deleted the topic orders")
+    console.confirm("gregor topic delete orders -b localhost:", "Deleted the topic orders")
     expect(console.main).to_contain_text("There are no topics")
 
 
@@ -248,7 +248,7 @@ def test_console_shows_failover_and_saves_it_as_scenario(start, visit, work):
     console.main.get_by_role("switch", name="Sample traffic").click()
     figure = lambda name: console.page.locator(".figures div").filter(has_text=name).locator("dd")
     expect(figure("Read back")).to_have_text(re.compile(r"\d{3}"))
-    watcher = visit(cluster.url + "/topic?name=sample-orders")
+    watcher = visit(cluster.url + "/topic?name=gregor-sample")
     first = watcher.main.get_by_role("row").nth(1)
     leader = first.locator(".leader").inner_text().split()[0]
     for tab in console, watcher:
@@ -270,12 +270,12 @@ def test_console_shows_failover_and_saves_it_as_scenario(start, visit, work):
     watcher.link("Timeline")
     events = watcher.main.get_by_role("region", name="Events")
     expect(events).to_contain_text(f"fault ends: broker {leader} killed")
-    expect(events).to_contain_text(re.compile(f"sample-orders-0: broker [^{leader}] leads, leader epoch 1"))
+    expect(events).to_contain_text(re.compile(f"gregor-sample-0: broker [^{leader}] leads, leader epoch 1"))
     watcher.audit("timeline")
     for name in "Zoom in", "Earlier", "Zoom out", "Ten minutes", "Follow":
         watcher.button(name)
     watcher.button("Save as scenario")
-    expect(watcher.dialog).to_contain_text('node = "leader of sample-orders-0"')
+    expect(watcher.dialog).to_contain_text('node = "leader of gregor-sample-0"')
     watcher.audit("scenario")
     scenario = watcher.download("Download incident.toml", work)
     headings, values = cluster("sim", "run", scenario, timeout=300).splitlines()[2:4]
@@ -321,12 +321,16 @@ def test_console_answers_first_questions_within_four_clicks(start, visit):
     console.page.get_by_role("searchbox", name="Find a record in any topic").click()
     console.page.keyboard.type("A-1042\n")
     expect(console.records).to_have_count(1)
+    console.search(text="a-1042 ")
+    console.link("Search again, ignoring case and the spaces around the text")
     expect(console.records).to_contain_text(re.compile(r"orders-1\s*347"))
 
     # Without a quorum, the metadata goes on listing a failed broker as in sync.
     cluster("cluster", "kill", 3)
     console.open("/topic?name=payments")
     expect(console.main.get_by_role("row").nth(1)).to_contain_text(re.compile("roker 3 is down, but still"))
+    console.button("Produce")
+    expect(console.dialog).to_contain_text("payments-0 accepts no writes with acks=all")
 
 
 def test_console_lists_5000_topics_and_2000_groups(start, visit):
@@ -364,11 +368,12 @@ def test_console_shows_empty_large_binary_and_corrupt_records(start, visit, work
     cluster("topic", "create", "blobs", "-p", 1, "--config", "max.message.bytes=2000000")
     large, binary = b"x" * ((1 << 20) - 6) + b"needle", bytes(range(256))
     for value in b"", None, b"soon corrupt", large, binary:
-        produce(cluster.bootstrap, "blobs", [{"value": value}])
+        produce(cluster.bootstrap, "blobs", [{"value": value, "headers": [("hop", b"a"), ("hop", b"\xff")]}])
     console = visit(cluster.url + "/messages?topic=blobs&from=oldest")
     expect(console.records.locator(".value")).to_contain_text(["empty", "null", "soon corrupt", "xxx", "00 01 02"])
     exported = console.download("Export as JSON lines", work).read_text().split("\n")
     assert base64.b64decode(json.loads(exported[4])["value_base64"]) == binary
+    assert json.loads(exported[4])["headers_base64"] == [["hop", "YQ=="], ["hop", "/w=="]]
 
     [segment] = cluster.directory.glob("node-1/data/blobs-0/*.log")
     with segment.open("r+b") as file:
@@ -391,6 +396,22 @@ def test_console_shows_empty_large_binary_and_corrupt_records(start, visit, work
     assert console.download("Download", work).read_bytes() == large
 
 
+def test_console_follows_new_partitions_and_warns_of_offset_beyond_log(start, visit):
+    cluster = start("-n", 1)
+    cluster("topic", "create", "orders", "-p", 1)
+    console = visit(cluster.url + "/messages?topic=orders&from=live")
+    expect(console.main).to_contain_text("Live: 0 new records")
+    cluster("topic", "alter", "orders", "-p", 2)
+    produce(cluster.bootstrap, "orders", orders(4, partitions=2))
+    expect(console.records).to_have_count(4)
+    commit(cluster.bootstrap, {"hasty": 5000})
+    console.section("Overview")
+    expect(console.main).to_contain_text("The group hasty has committed beyond the end of the log in 1 partition")
+    console.link("hasty")
+    expect(console.row("orders-0")).to_contain_text("4,998 ahead")
+    console.audit("ahead")
+
+
 def test_console_says_why_cluster_is_unreachable_and_recovers(start, serve, visit):
     cluster = start("-n", 1)
     cluster("topic", "create", "orders")
@@ -402,6 +423,7 @@ def test_console_says_why_cluster_is_unreachable_and_recovers(start, serve, visi
         console.section(section)
         expect(console.main).to_contain_text(f"Cannot connect to {cluster.bootstrap}: connection refused")
     console.audit("unreachable")
+    assert request(console.origin, "GET", "/messages/export?text=A-1").status == 422
     console.section("Topics")
     cluster("cluster", "--dir", moved, "start")
     expect(console.row("orders")).to_contain_text("In sync")
@@ -417,6 +439,15 @@ def test_console_refuses_other_sites_and_changes_when_read_only(start, serve, vi
     assert request(cluster.url, "GET", "/", Host="attacker.example").status == 403
     assert request(cluster.url, "POST", delete, Origin="http://localhost:1").status == 403
     assert "default-src 'none'" in request(cluster.url, "GET", delete).getheader("Content-Security-Policy")
+    linked = visit(cluster.url)
+    link = f"<a href={cluster.url}/topics>go</a>"
+    linked.page.route("http://other.example/", lambda route: route.fulfill(body=link, content_type="text/html"))
+    linked.page.goto("http://other.example/")
+    linked.errors.remove("http://other.example/")
+    linked.link("go", linked.page)
+    expect(linked.main).to_contain_text("Another site has linked to your console")
+    linked.link("Continue")
+    expect(linked.row("orders")).to_be_visible()
     url = serve("--read-only")
     for action in delete, "/actions/fault?fault=kill&node=1", "/actions/traffic?on=1":
         assert request(url, "POST", action).status == 403
@@ -439,7 +470,7 @@ def test_console_needs_token_and_shows_denied_requests_in_place(start, serve, vi
     url = serve("--command-config", alice)
     for address in cluster.url, url:
         assert [request(address, "GET", path).status for path in ("/", "/console.js", "/?token=0")] == [401] * 3
-    assert (cluster.directory / "supervisor.json").stat().st_mode & 0o077 == 0
+    assert (cluster.directory / "console.url").stat().st_mode & 0o077 == 0
 
     console = visit(url)
     assert "token" not in console.page.url

@@ -10,8 +10,8 @@ use runtime::time;
 use serde_json::{Map, Value, json};
 use std::{ops::Range, time::Duration};
 
-/// The most memory that a compiled regular expression may take.
-const REGEX_BYTES_MAX: usize = 1 << 20;
+/// The most memory that a compiled regular expression may take. At worst, the time for each byte grows with it.
+const REGEX_BYTES_MAX: usize = 32 << 10;
 
 /// Selects the records that have a text in their key, their value, or the key or the value of a header.
 #[derive(Clone, Debug)]
@@ -27,7 +27,8 @@ enum Pattern {
 }
 
 impl RecordFilter {
-    /// Compiles a search for `text`.
+    /// Compiles a search for `text`. The classes of a regular expression, such as `\w`, are those of ASCII, and `.` is
+    /// any byte.
     ///
     /// # Errors
     /// One line that says why the regular expression is invalid.
@@ -36,7 +37,9 @@ impl RecordFilter {
             return Ok(Self { pattern: Pattern::Exact(Box::new(Finder::new(text).into_owned())), is_regex });
         }
         let pattern = if is_regex { text.to_owned() } else { regex::escape(text) };
-        let built = RegexBuilder::new(&pattern).case_insensitive(ignores_case).size_limit(REGEX_BYTES_MAX).build();
+        let mut builder = RegexBuilder::new(&pattern);
+        builder.unicode(!is_regex).dot_matches_new_line(true);
+        let built = builder.case_insensitive(ignores_case).size_limit(REGEX_BYTES_MAX).build();
         built.map(|regex| Self { pattern: Pattern::Regex(regex), is_regex }).map_err(|error| {
             let message = error.to_string();
             let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
@@ -77,6 +80,7 @@ pub fn start_time(text: &str) -> Result<WallMillis, String> {
 }
 
 /// Returns a record as a JSON object. A key or a value that is not UTF-8 is also in `key_base64` or `value_base64`.
+/// If a header is not, or its key is repeated, `headers_base64` lists all of them as pairs.
 pub fn to_json(record: &ConsumerRecord) -> Value {
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let headers = record.headers.iter().map(|header| (header.key.clone(), header.value.as_ref().map(text).into()));
@@ -94,6 +98,12 @@ pub fn to_json(record: &ConsumerRecord) -> Value {
             object[name] = STANDARD.encode(bytes).into();
         }
     }
+    let is_binary = |header: &RecordHeader| header.value.as_ref().is_some_and(|bytes| str::from_utf8(bytes).is_err());
+    if object["headers"].as_object().map(Map::len) < Some(record.headers.len()) || record.headers.iter().any(is_binary)
+    {
+        let pair = |header: &RecordHeader| json!([header.key, header.value.as_ref().map(|it| STANDARD.encode(it))]);
+        object["headers_base64"] = record.headers.iter().map(pair).collect();
+    }
     object
 }
 
@@ -109,7 +119,14 @@ mod tests {
         };
         assert!(["ke", "A-1", "trace", "T.9"].into_iter().all(|text| matches(text, false, false)));
         assert!(!matches("a-1", false, false) && matches("a-1", false, true) && !matches("k.y", false, true));
+        assert!(matches("^.A-1", true, false));
         assert!(matches("^k.y$", true, false) && !matches("key.*A", true, false));
+    }
+
+    #[test]
+    fn regular_expression_is_refused_only_when_it_is_large() {
+        assert!(RecordFilter::new(r"\w{40}-é.*\d{8}\b", true, true).is_ok());
+        assert!(RecordFilter::new("[a-h][a-p]{2000}", true, false).is_err());
     }
 
     #[test]

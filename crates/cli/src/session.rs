@@ -20,7 +20,7 @@ use client::{
     cluster::{Cluster, ClusterOptions},
 };
 use runtime::time;
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 use supervisor::{LocalCluster, NodeState};
 
 /// The time that a server first gets to respond. It doubles with each attempt, for the sake of slow networks.
@@ -33,6 +33,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub struct ClusterTarget {
     /// The bootstrap addresses and the credentials.
     pub options: ClusterOptions,
+    /// A client's properties file with such credentials, if there are any.
+    pub client_file: Option<PathBuf>,
     /// Where the addresses come from.
     pub origin: AddressOrigin,
     /// The local cluster at these addresses. If it is stopped, another server may listen there.
@@ -48,7 +50,8 @@ impl ClusterTarget {
     /// The credentials cannot be read.
     pub fn local(cluster: &LocalCluster) -> Result<Self, CliError> {
         let (options, local) = (cluster.client_options()?, Some(cluster.clone()));
-        Ok(Self { options, origin: AddressOrigin::Directory, local, wait: None })
+        let client_file = cluster.security().client_file();
+        Ok(Self { options, client_file, origin: AddressOrigin::Directory, local, wait: None })
     }
 
     /// Returns the current states of the nodes, if the cluster is a local one.

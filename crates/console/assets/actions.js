@@ -3,6 +3,8 @@
 const dialog = document.getElementById("dialog");
 const TOAST_MS = 8000;
 const PREVIEW_DELAY_MS = 200;
+// The actions in progress, which a double click must not repeat.
+const running = new Set();
 let previews = 0;
 
 const isHtml = (response) => response.headers.get("content-type")?.includes("html");
@@ -49,8 +51,12 @@ function showResult({ ok, html }) {
 }
 
 async function runInBackground(address, form) {
-  toast('<p class="working">Working…</p>', true);
-  showResult(await post(address, form));
+  if (running.has(address)) return;
+  running.add(address);
+  toast("<p>Working…</p>", true);
+  const result = await post(address, form);
+  running.delete(address);
+  showResult(result);
 }
 
 // While a required field is empty, there is nothing to object to yet.
@@ -84,9 +90,10 @@ dialog.addEventListener("submit", async (event) => {
     return runInBackground(form.getAttribute("action"), form);
   }
   previews++;
-  button.disabled = true;
+  const label = button.textContent;
+  Object.assign(button, { disabled: true, textContent: "Working…" });
   const result = await post(form.getAttribute("action"), form);
-  button.disabled = false;
+  Object.assign(button, { disabled: false, textContent: label });
   const isOpen = dialog.open && form.isConnected;
   if (!result.ok && isOpen) return form.querySelector(".preview").replaceChildren(fragment(result.html));
   if (isOpen) dialog.close();

@@ -40,6 +40,7 @@ function startSearch() {
     if (!event.done) return;
     end("done", event.status);
     if (part("#more")) part("#more").hidden = !event.full;
+    if (part("#looser")) part("#looser").hidden = list.childElementCount > 0;
   };
   events.onerror = () => end("failed", `The connection to the console was lost. ${status.textContent}`);
   part("#stop").onclick = () => end("stopped", status.textContent.replace(/^(\w+:|Starting…)/, "Stopped:"));

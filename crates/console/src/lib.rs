@@ -74,6 +74,8 @@ pub struct LocalObservation {
     pub quorum: QuorumState,
     /// The rack of each node that has one.
     pub racks: BTreeMap<i32, String>,
+    /// The absolute path of the cluster's directory.
+    pub directory: String,
     /// Whether nodes can be isolated.
     pub has_proxy: bool,
 }
@@ -87,7 +89,7 @@ struct Console {
     traffic: traffic::SampleTraffic,
     searches: Arc<Semaphore>,
     /// Held while a single record is read, which must not wait for a search to end.
-    reading: AsyncMutex<()>,
+    reading: Arc<AsyncMutex<()>>,
 }
 
 /// Listens on the loopback interface, the only one on which a console is served. Port 0 is any free port.
@@ -109,7 +111,7 @@ pub fn serve(listener: Listener, options: ConsoleOptions, stop: Shutdown) -> Str
         brokers: ProbePlan::new(&options.client, monitor::REQUEST_TIMEOUT),
         traffic: traffic::SampleTraffic::new(),
         searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
-        reading: AsyncMutex::new(()),
+        reading: Arc::default(),
         options,
     };
     task::spawn("console", runtime::http::serve(listener, routes::router(Arc::new(console), policy), stop));

@@ -108,16 +108,22 @@ impl Monitor {
             *self.history.lock() = ClusterHistory::default();
             self.cluster.send_replace(Arc::default());
             self.groups.send_replace(Arc::default());
-            self.refresh(|_| true).await;
+            self.refreshes.send_replace(());
         }
+        self.wait_for_snapshots(1, |_| true).await;
         self.cluster()
     }
 
     /// Samples at once, and waits a short time for snapshots from after this call. That of the cluster must also show
     /// a change, which reaches the brokers a moment after the controller has made it.
     pub(crate) async fn refresh(&self, shows_change: impl Fn(&ClusterSnapshot) -> bool) {
-        let (since, mut cluster, mut groups) = (time::wall_now(), self.cluster.subscribe(), self.groups.subscribe());
+        let since = time::wall_now();
         self.refreshes.send_replace(());
+        self.wait_for_snapshots(since, shows_change).await;
+    }
+
+    async fn wait_for_snapshots(&self, since: i64, shows_change: impl Fn(&ClusterSnapshot) -> bool) {
+        let (mut cluster, mut groups) = (self.cluster.subscribe(), self.groups.subscribe());
         let fresh = async {
             cluster.wait_for(|snapshot| snapshot.at >= since && shows_change(snapshot)).await.map(drop)?;
             groups.wait_for(|snapshot| snapshot.at >= since).await.map(drop)

@@ -82,10 +82,10 @@ impl Visit {
     }
 
     fn navigation(&self, section: &str) -> Markup {
-        let health = match (self.cluster.at, self.cluster.problems.first().map(|problem| problem.severity)) {
+        let health = match (self.cluster.at, self.cluster.severity) {
             (0, _) => badge(Tone::Neutral, "Connecting"),
             _ if !self.cluster.is_reachable() => badge(Tone::Bad, "Unreachable"),
-            (_, Some(Severity::Unavailable)) => badge(Tone::Bad, "Unavailable"),
+            (_, Some(Severity::Unavailable)) => badge(Tone::Bad, "Partly unavailable"),
             (_, Some(Severity::Degraded)) => badge(Tone::Warning, "Degraded"),
             (_, None) => badge(Tone::Good, "Healthy"),
         };

@@ -5,16 +5,19 @@
 //! growing size, each before the previous one. A partition that cannot be read gets a notice, and the others go on.
 //! Records of open and aborted transactions are included.
 
+mod isolation;
 mod notices;
 mod query;
 mod ranking;
 
+pub(crate) use isolation::isolated;
 pub(crate) use query::{LIMITS, ScanStart, SearchQuery};
 pub(crate) use ranking::{Rank, Ranking};
 
 use crate::{
     monitor::Monitor,
     offsets::{self, EARLIEST, LATEST},
+    snapshot::ClusterSnapshot,
 };
 use administration::{health::ProbePlan, records::RecordFilter};
 use bytes::{Buf, Bytes};
@@ -30,12 +33,13 @@ use protocol::{
     },
     record_batch::{BatchError, BatchHeader, HEADER_BYTES, Record, batches, check_crc, records},
 };
+use query::SearchScope;
 use runtime::{
     task,
     time::{self, Instant},
 };
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Range,
     sync::Arc,
     time::Duration,
@@ -55,6 +59,7 @@ const PARTITIONS_PER_FETCH: usize = 64;
 const BATCH_BYTES_MAX: usize = 32 << 20;
 /// The last version of Fetch that names its topics.
 const FETCH_VERSION: i16 = 12;
+const YIELD_INTERVAL: Duration = Duration::from_millis(50);
 const WINDOW_GROWTH: i64 = 4;
 const WINDOW_MAX: i64 = 1 << 20;
 
@@ -93,13 +98,18 @@ impl Cursor {
     }
 }
 
-/// A search in progress, with connections of its own.
+/// A search in progress, with connections of its own. It must run [`isolated`].
 pub(crate) struct Scan {
     monitor: Arc<Monitor>,
     brokers: ProbePlan,
     start: ScanStart,
     filter: Option<RecordFilter>,
+    /// What the search covers, and its partitions in the snapshot of that time.
+    scope: SearchScope,
+    known: BTreeSet<PartitionName>,
+    scoped_at: i64,
     cursors: Vec<Cursor>,
+    yielded_at: Instant,
     /// The batches that are not decoded yet, with the index of their cursor.
     fetched: VecDeque<(usize, Bytes)>,
     /// The number of offsets to read at the start.
@@ -145,7 +155,23 @@ impl Scan {
         }
         let total = cursors.iter().map(|cursor| cursor.remaining() as f64).sum();
         let (filter, fetched) = (query.filter.clone(), VecDeque::new());
-        Self { monitor, brokers, start, filter, cursors, fetched, total, round: 0, records: 0, bytes: 0, notices }
+        Self {
+            monitor,
+            brokers,
+            start,
+            filter,
+            scope: query.scope.clone(),
+            known: query.partitions.iter().cloned().collect(),
+            scoped_at: 0,
+            cursors,
+            yielded_at: time::now(),
+            fetched,
+            total,
+            round: 0,
+            records: 0,
+            bytes: 0,
+            notices,
+        }
     }
 
     /// Returns the share of the offsets that need not be read any more, from 0 to 1.
@@ -167,12 +193,9 @@ impl Scan {
     /// Returns the matching records of the next batch, which may be none, and the number of their cursor. Returns
     /// `None` at the end.
     pub(crate) async fn next(&mut self) -> Option<(usize, Vec<ConsumerRecord>)> {
-        // A compressed batch can take long, and the scan can be cancelled only where it waits.
-        if task::is_time_slice_expired() {
-            task::yield_now().await;
-        }
+        self.allow_cancellation().await;
         if self.fetched.is_empty() {
-            if self.cursors.iter().all(Cursor::is_done) {
+            if self.has_ended() {
                 return None;
             }
             Box::pin(self.fetch()).await;
@@ -190,7 +213,7 @@ impl Scan {
             Some(Ok(_)) | None => return Some((index, Vec::new())),
         };
         let wanted = next..self.cursors[index].window.end;
-        let found = self.decode(&header, batch, &wanted).unwrap_or_else(|error| {
+        let decoded = self.decode(&header, batch, &wanted).unwrap_or_else(|error| {
             let (first, last) = (header.base_offset, header.last_offset());
             self.notices.add(&tp, format!("the batch with offsets {first} to {last} cannot be decoded: {error}"));
             Vec::new()
@@ -198,9 +221,18 @@ impl Scan {
         self.cursors[index].next = header.next_offset().0.max(next.saturating_add(1));
         bytes.advance(header.size());
         self.fetched.push_front((index, bytes));
-        Some((index, found.into_iter().map(|record| consumer_record(&tp, &header, record)).collect()))
+        let mut found = Vec::new();
+        for record in decoded {
+            let (key, value) = (record.key.as_deref(), record.value.as_deref());
+            if self.filter.as_ref().is_none_or(|filter| filter.matches(key, value, &record.headers)) {
+                found.push(consumer_record(&tp, &header, record));
+            }
+            self.allow_cancellation().await;
+        }
+        Some((index, found))
     }
 
+    /// Returns the wanted records of a batch, or none if the batch as a whole cannot match.
     fn decode(&mut self, header: &BatchHeader, batch: &[u8], wanted: &Range<i64>) -> Result<Vec<Record>, BatchError> {
         check_crc(header, batch)?;
         if header.is_control() {
@@ -213,17 +245,43 @@ impl Scan {
         if self.filter.as_ref().is_some_and(|filter| cannot_match(filter, header, batch)) {
             return Ok(Vec::new());
         }
-        let mut found = records(batch, BATCH_BYTES_MAX)?;
-        found.retain(|it| {
-            let matches = |filter: &RecordFilter| filter.matches(it.key.as_deref(), it.value.as_deref(), &it.headers);
-            wanted.contains(&it.offset.0) && self.filter.as_ref().is_none_or(matches)
-        });
-        Ok(found)
+        let mut decoded = records(batch, BATCH_BYTES_MAX)?;
+        decoded.retain(|record| wanted.contains(&record.offset.0));
+        Ok(decoded)
+    }
+
+    /// A scan can be cancelled only where it waits, so it does from time to time.
+    async fn allow_cancellation(&mut self) {
+        if self.yielded_at.elapsed() >= YIELD_INTERVAL {
+            task::yield_now().await;
+            self.yielded_at = time::now();
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.start != ScanStart::Live && self.cursors.iter().all(Cursor::is_done)
+    }
+
+    /// Adds the partitions that were created after a live tail had started. All their records are new.
+    fn add_new_partitions(&mut self, cluster: &ClusterSnapshot) {
+        if self.start == ScanStart::Live && self.scoped_at != cluster.at {
+            self.scoped_at = cluster.at;
+            let new = self.scope.partitions(cluster).into_iter().filter(|tp| self.known.insert(tp.clone()));
+            self.cursors.extend(new.map(|tp| Cursor {
+                tp,
+                window: 0..i64::MAX,
+                next: 0,
+                floor: 0,
+                failing_since: None,
+            }));
+        }
     }
 
     /// Sends one fetch to each leader. The first partition of each takes turns, because a leader fills them in order.
     async fn fetch(&mut self) {
-        let (cluster, count) = (self.monitor.cluster(), self.cursors.len());
+        let cluster = self.monitor.cluster();
+        self.add_new_partitions(&cluster);
+        let count = self.cursors.len();
         let mut by_leader: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         self.round += 1;
         for index in (self.round..self.round + count).map(|index| index % count) {
@@ -249,7 +307,7 @@ impl Scan {
                 Err(error) => led.iter().for_each(|index| self.fail(*index, &error.to_string(), error.is_retriable())),
             }
         }
-        if self.fetched.is_empty() && !self.cursors.iter().all(Cursor::is_done) {
+        if self.fetched.is_empty() && !self.has_ended() {
             time::sleep(IDLE_PAUSE).await;
         }
     }

@@ -3,7 +3,7 @@
 use crate::LocalObservation;
 use administration::{
     consumer_groups::PartitionLag,
-    health::{NodeState, Problem, leaderless},
+    health::{NodeState, Problem, Severity, leaderless},
 };
 use client::{
     BrokerId, Offset, PartitionName, TopicId,
@@ -19,6 +19,9 @@ pub(crate) struct ClusterSnapshot {
     /// When a broker last described the topics; 0 if none has. It differs from `at` while the cluster is unreachable.
     pub(crate) described_at: i64,
     pub(crate) cluster_id: Option<String>,
+    /// That of the worst problem.
+    pub(crate) severity: Option<Severity>,
+    /// Without those of partitions, which have their own state and reason.
     pub(crate) problems: Vec<Problem>,
     pub(crate) nodes: BTreeMap<i32, NodeStatus>,
     pub(crate) active_controller: Option<i32>,
@@ -122,6 +125,8 @@ pub(crate) struct GroupStatus {
     pub(crate) partitions: Vec<PartitionLag>,
     /// The sum over the partitions whose lag is known.
     pub(crate) lag: Option<i64>,
+    /// The number of partitions whose committed offset is beyond the end of the log. They add no lag.
+    pub(crate) ahead: usize,
     /// Why the group could not be described.
     pub(crate) error: Option<String>,
 }
@@ -220,8 +225,8 @@ impl ClusterSnapshot {
     /// Returns a topic, or why it is not known.
     pub(crate) fn topic(&self, name: &str) -> Result<&TopicStatus, String> {
         self.topics.get(name).ok_or_else(|| match self.is_reachable() {
-            true => format!("the topic '{name}' does not exist, or this user may not describe it"),
-            false => format!("the topic '{name}' is unknown, because no broker responds"),
+            true => "this topic does not exist, or this user may not describe it".to_owned(),
+            false => "this topic is unknown, because no broker responds".to_owned(),
         })
     }
 

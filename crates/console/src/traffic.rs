@@ -19,8 +19,8 @@ use runtime::{
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-pub(crate) const TOPIC: &str = "sample-orders";
-pub(crate) const GROUP: &str = "sample-billing";
+pub(crate) const TOPIC: &str = "gregor-sample";
+pub(crate) const GROUP: &str = "gregor-sample-reader";
 pub(crate) const PARTITIONS: i32 = 6;
 /// The records per second, over all partitions.
 pub(crate) const RATE: u32 = 120;

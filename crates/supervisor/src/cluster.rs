@@ -303,7 +303,8 @@ impl LocalCluster {
     /// Returns the files and directories of the cluster, ending with the one that makes it a cluster.
     fn own_paths(&self) -> Vec<PathBuf> {
         let credentials = self.security.is_enabled().then_some(credentials::DIRECTORY);
-        let others = credentials.into_iter().chain([detached::LOG_FILE, detached::ADDRESS_FILE, STATE_FILE]);
+        let of_supervisor = [detached::LOG_FILE, detached::CONSOLE_FILE, detached::ADDRESS_FILE];
+        let others = credentials.into_iter().chain(of_supervisor).chain([STATE_FILE]);
         self.nodes.iter().map(|node| self.node_folder(node.id)).chain(others.map(|it| self.folder.join(it))).collect()
     }
 
@@ -345,7 +346,8 @@ impl LocalCluster {
 
     /// Returns the URL of the console, if a detached supervisor serves one.
     pub fn console_address(&self) -> Option<String> {
-        detached::running_supervisor(&self.folder)?.detached?.console
+        self.control_address()?;
+        files::read_text(&self.folder.join(detached::CONSOLE_FILE)).ok().filter(|url| !url.is_empty())
     }
 
     /// Returns the port that the console prefers: below that of the control API, or else in its block.

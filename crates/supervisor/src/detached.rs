@@ -12,18 +12,16 @@ use runtime::{task, time};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use std::{
-    fs::{File, Permissions},
+    fs::File,
     io::Write,
-    os::unix::{
-        fs::{MetadataExt, PermissionsExt},
-        process::CommandExt,
-    },
-    path::Path,
+    os::unix::{fs::MetadataExt, process::CommandExt},
+    path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
 };
 
 pub(crate) const ADDRESS_FILE: &str = "supervisor.json";
+pub(crate) const CONSOLE_FILE: &str = "console.url";
 pub(crate) const LOG_FILE: &str = "supervisor.log";
 /// How often a detached supervisor checks that its cluster still exists.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -35,20 +33,17 @@ pub(crate) struct SupervisorAddress {
     /// The URL of the control API.
     pub(crate) address: String,
     /// Only of a detached supervisor. The others belong to a test.
-    #[serde(flatten)]
-    pub(crate) detached: Option<DetachedProcess>,
+    pid: Option<u32>,
 }
 
 /// The process of a detached supervisor.
-#[derive(Serialize, Deserialize)]
 pub(crate) struct DetachedProcess {
-    pid: u32,
-    /// The URL of the console that the process also serves, with its token.
-    pub(crate) console: Option<String>,
+    /// The URL of the console that the process also serves.
+    console: Option<String>,
 }
 
 /// The right to supervise a cluster.
-pub(crate) struct SupervisorLock(File);
+pub(crate) struct SupervisorLock(File, PathBuf);
 
 impl SupervisorLock {
     pub(crate) async fn acquire(folder: &Path) -> Result<Self, SupervisorError> {
@@ -57,13 +52,18 @@ impl SupervisorLock {
         let try_lock = || async { Ok(file.try_lock().map_err(|_| "the cluster has another supervisor".to_owned())) };
         wait_until(Duration::from_secs(1), try_lock).await?;
         file.set_len(0)?;
-        Ok(Self(file))
+        Ok(Self(file, folder.to_owned()))
     }
 
     pub(crate) fn announce(&self, address: &str, detached: Option<DetachedProcess>) -> Result<(), SupervisorError> {
-        // The console's token stands for the cluster's credentials.
-        self.0.set_permissions(Permissions::from_mode(0o600))?;
-        let contents = SupervisorAddress { address: address.to_owned(), detached };
+        let contents =
+            SupervisorAddress { address: address.to_owned(), pid: detached.is_some().then(std::process::id) };
+        if let Some(DetachedProcess { console }) = detached {
+            // The URL's token stands for the cluster's credentials. No other user has ever been able to open this file.
+            let mut private = tempfile::NamedTempFile::new_in(&self.1)?;
+            private.write_all(console.unwrap_or_default().as_bytes())?;
+            private.persist(self.1.join(CONSOLE_FILE)).map_err(|failure| failure.error)?;
+        }
         Ok((&self.0).write_all(&serde_json::to_vec(&contents).map_err(SupervisorError::failed)?)?)
     }
 }
@@ -108,7 +108,7 @@ pub async fn ensure_running(cluster: &LocalCluster) -> Result<ControlClient, Sup
 /// # Errors
 /// The cluster has another supervisor, or a port of the proxy is in use.
 pub async fn run(folder: &Path, console: Option<String>) -> Result<(), SupervisorError> {
-    let process = DetachedProcess { pid: std::process::id(), console };
+    let process = DetachedProcess { console };
     let supervisor = Supervisor::start(LocalCluster::open(folder)?, Some(process)).await?;
     let cluster = supervisor.cluster();
     // While this is open, no other directory gets its inode.
@@ -146,8 +146,7 @@ pub async fn run(folder: &Path, console: Option<String>) -> Result<(), Superviso
 /// # Errors
 /// The process cannot be signalled.
 pub fn stop(cluster: &LocalCluster) -> Result<(), SupervisorError> {
-    let pid =
-        running_supervisor(cluster.folder()).and_then(|running| Pid::from_raw(running.detached?.pid.try_into().ok()?));
+    let pid = running_supervisor(cluster.folder()).and_then(|running| Pid::from_raw(running.pid?.try_into().ok()?));
     let Some(pid) = pid else { return Ok(()) };
     kill_process(pid, Signal::KILL).map_err(|error| SupervisorError::failed(format!("the supervisor: {error}")))?;
     Ok(File::open(cluster.folder().join(ADDRESS_FILE))?.lock_shared()?)

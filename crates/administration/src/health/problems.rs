@@ -107,15 +107,28 @@ impl ClusterHealth {
         if self.brokers.is_empty() {
             problems.push(Problem::unavailable("every broker is fenced, or is still starting".to_owned(), false));
         }
-        let is_stranded = |partition: &PartitionDescription| partition.leader.is_some_and(|id| !self.is_usable(id));
-        let stranded = self.partitions_where(is_stranded);
-        problems.extend(stranded.map(|found| Problem::unavailable(format!("failed leader in {found}"), false)));
+        problems.extend(self.stranded_partitions());
         let unknown = self.topics_error.as_ref().map(|error| format!("cannot describe the topics: {error}"));
         problems.extend(unknown.map(|message| Problem::unavailable(message, false)));
         problems.extend(self.missing_nodes().into_iter().map(Problem::degraded));
-        let short = self.partitions_where(is_under_replicated);
-        problems.extend(short.map(|found| Problem::degraded(format!("replicas out of sync in {found}"))));
+        problems.extend(self.under_replicated_partitions());
         problems
+    }
+
+    /// Returns those of the [`Self::problems`] that only name partitions.
+    pub fn partition_problems(&self) -> Vec<Problem> {
+        let summaries = self.stranded_partitions().into_iter().chain(self.under_replicated_partitions());
+        self.leaderless_partitions().into_iter().chain(self.partitions_below_min_isr()).chain(summaries).collect()
+    }
+
+    fn stranded_partitions(&self) -> Option<Problem> {
+        let is_stranded = |partition: &PartitionDescription| partition.leader.is_some_and(|id| !self.is_usable(id));
+        self.partitions_where(is_stranded).map(|found| Problem::unavailable(format!("failed leader in {found}"), false))
+    }
+
+    fn under_replicated_partitions(&self) -> Option<Problem> {
+        let short = self.partitions_where(is_under_replicated);
+        short.map(|found| Problem::degraded(format!("replicas out of sync in {found}")))
     }
 
     /// Returns the problems that can hold up a command that needs the scope of this survey.

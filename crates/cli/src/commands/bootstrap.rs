@@ -107,7 +107,8 @@ impl BootstrapArgs {
                 stopped => (vec![default], AddressOrigin::Default, stopped),
             },
         };
-        Ok(ClusterTarget { options: client_options(servers, file.as_deref())?, origin, local, wait: self.wait })
+        let options = client_options(servers, file.as_deref())?;
+        Ok(ClusterTarget { options, client_file: file, origin, local, wait: self.wait })
     }
 
     /// Selects a local cluster that the command names by its directory. Of the options, only `--wait` applies.

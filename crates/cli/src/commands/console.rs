@@ -47,13 +47,6 @@ impl ConsoleArgs {
     /// Serves the console until Ctrl-C. It needs no broker to start, and shows why it cannot reach one.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let target = self.bootstrap.target()?;
-        let inherited = std::env::var_os(supervisor::FILE_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let file = self.bootstrap.command_config.clone().or(inherited);
-        let file = file.or_else(|| target.local.as_ref()?.security().client_file());
-        let command_arguments = match (&self.bootstrap.bootstrap, &self.bootstrap.command_config) {
-            (None, None) => Vec::new(),
-            _ => arguments(&target.options.bootstrap, file.filter(|_| target.options.connection.security.is_some())),
-        };
         block_on_real(async {
             let listener = match self.port {
                 Some(port) => console::listen(port).await.map_err(|error| {
@@ -62,7 +55,7 @@ impl ConsoleArgs {
                 None => listen_near(console::DEFAULT_PORT).await?,
             };
             let (signals, (_trigger, stop)) = (TerminationSignals::install()?, shutdown());
-            let options = ConsoleOptions { is_read_only: self.read_only, ..options(target, command_arguments) };
+            let options = ConsoleOptions { is_read_only: self.read_only, ..options(target) };
             println!("console  {}", console::serve(listener, options, stop));
             eprintln!("press Ctrl-C to stop");
             signals.received().await;
@@ -78,13 +71,14 @@ async fn listen_near(preferred: u16) -> std::io::Result<Listener> {
     }
 }
 
-/// Returns the options with which another command reaches a cluster.
-fn arguments(servers: &[String], file: Option<PathBuf>) -> Vec<String> {
-    let file = file.into_iter().flat_map(|path| ["--command-config".to_owned(), path.display().to_string()]);
-    ["-b".to_owned(), servers.join(",")].into_iter().chain(file).collect()
-}
-
-fn options(target: ClusterTarget, command_arguments: Vec<String>) -> ConsoleOptions {
+/// The commands that the console shows always name their cluster. In another terminal, a profile or a variable could
+/// select another one.
+fn options(target: ClusterTarget) -> ConsoleOptions {
+    let mut command_arguments = vec!["-b".to_owned(), target.options.bootstrap.join(",")];
+    if let Some(file) = target.client_file {
+        let file = std::path::absolute(&file).unwrap_or(file);
+        command_arguments.extend(["--command-config".to_owned(), file.display().to_string()]);
+    }
     let local =
         target.local.map(|cluster| Box::new(LocalDirectory(cluster.folder().to_owned())) as Box<dyn LocalControl>);
     ConsoleOptions { client: target.options, origin: target.origin, command_arguments, local, is_read_only: false }
@@ -96,10 +90,7 @@ fn options(target: ClusterTarget, command_arguments: Vec<String>) -> ConsoleOpti
 /// The cluster or its credentials cannot be read, or no port is free.
 pub(super) async fn serve_local(dir: &Path, stop: Shutdown) -> Result<String, CliError> {
     let cluster = LocalCluster::open(dir)?;
-    let is_default = health::observe(&cluster).await.dir_option.is_empty();
-    let command_arguments =
-        if is_default { Vec::new() } else { arguments(&cluster.bootstrap(), cluster.security().client_file()) };
-    let options = options(ClusterTarget::local(&cluster)?, command_arguments);
+    let options = options(ClusterTarget::local(&cluster)?);
     Ok(console::serve(listen_near(cluster.console_port()).await?, options, stop))
 }
 
@@ -112,17 +103,10 @@ pub(super) async fn serve_development(
     file: Option<PathBuf>,
     stop: Shutdown,
 ) -> Result<String, CliError> {
-    let servers = vec![address.to_owned()];
-    let command_arguments = if file.is_some() { arguments(&servers, file.clone()) } else { Vec::new() };
     let given = file.as_deref().map(properties::read).transpose()?.unwrap_or_default();
-    let client = crate::client_config::cluster_options(servers, &given)?;
-    let options = ConsoleOptions {
-        client,
-        origin: AddressOrigin::CommandLine,
-        command_arguments,
-        local: None,
-        is_read_only: false,
-    };
+    let client = crate::client_config::cluster_options(vec![address.to_owned()], &given)?;
+    let origin = AddressOrigin::CommandLine;
+    let options = options(ClusterTarget { options: client, client_file: file, origin, local: None, wait: None });
     Ok(console::serve(listen_near(console::DEFAULT_PORT).await?, options, stop))
 }
 
@@ -142,7 +126,13 @@ impl LocalControl for LocalDirectory {
             let nodes = health::observe(&cluster).await;
             let quorum = nodes.quorum(cluster.active_controller()).await;
             let racks = cluster.nodes.iter().filter_map(|node| Some((node.id, node.rack.clone()?))).collect();
-            Some(LocalObservation { nodes, quorum, racks, has_proxy: cluster.has_proxy() })
+            Some(LocalObservation {
+                nodes,
+                quorum,
+                racks,
+                directory: self.0.display().to_string(),
+                has_proxy: cluster.has_proxy(),
+            })
         })
     }
 

@@ -22,7 +22,7 @@ pub(super) static KINDS: [ActionKind; 3] = [
     ActionKind {
         name: "heal",
         form: |_, _, _| Ok(ActionForm::new("Heal the cluster", "Heal", html! { p { "This ends every fault." } })),
-        parse: |cluster, _| Ok(Box::new(Heal(local(cluster)?.nodes.dir_option.clone()))),
+        parse: |cluster, _| Ok(Box::new(Heal(dir_option(cluster)?))),
     },
     ActionKind {
         name: "traffic",
@@ -73,6 +73,10 @@ fn local(cluster: &ClusterSnapshot) -> Result<&LocalObservation, String> {
     cluster.local.as_ref().ok_or_else(|| NOT_LOCAL.to_owned())
 }
 
+fn dir_option(cluster: &ClusterSnapshot) -> Result<String, String> {
+    Ok(format!(" --dir {}", shell::quote(&local(cluster)?.directory)))
+}
+
 fn control(console: &Console) -> Result<&dyn LocalControl, String> {
     console.options.local.as_deref().ok_or_else(|| NOT_LOCAL.to_owned())
 }
@@ -103,7 +107,10 @@ fn fault_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Res
 }
 
 fn parse_fault(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
-    let (dir_option, (fault, node)) = (local(cluster)?.nodes.dir_option.clone(), subject(cluster, given)?);
+    let (dir_option, (fault, node)) = (dir_option(cluster)?, subject(cluster, given)?);
+    if given.has("if-down") && node.condition != NodeCondition::Faulty(NodeState::Down) {
+        return Err(format!("{} has already been started", node.name()));
+    }
     Ok(Box::new(Fault { fault, node: node.clone(), dir_option }))
 }
 

@@ -10,7 +10,7 @@ use crate::{
     },
     parameters::Parameters,
     shell,
-    snapshot::ClusterSnapshot,
+    snapshot::{ClusterSnapshot, PartitionState, TopicStatus},
     traffic,
 };
 use client::{
@@ -20,6 +20,7 @@ use client::{
 };
 use futures_util::future::BoxFuture;
 use maud::html;
+use protocol::record_batch::partition_for_key;
 use std::collections::BTreeMap;
 
 /// Room for the largest record that fits into a form. The topic's `max.message.bytes` decides.
@@ -30,11 +31,7 @@ pub(super) static KINDS: [ActionKind; 6] = [
     ActionKind { name: "configure-topic", form: configure_form, parse: parse_configure },
     ActionKind { name: "grow-topic", form: grow_form, parse: parse_grow },
     ActionKind { name: "empty-topic", form: empty_form, parse: parse_empty },
-    ActionKind {
-        name: "delete-topic",
-        form: delete_form,
-        parse: |_, given| Ok(Box::new(Delete(given.text("topic").into()))),
-    },
+    ActionKind { name: "delete-topic", form: delete_form, parse: parse_delete },
     ActionKind { name: "produce", form: produce_form, parse: parse_produce },
 ];
 
@@ -58,6 +55,13 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
 fn command(console: &Console, subcommand: &str, name: &str, options: &[String]) -> String {
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
     shell::command(subcommand, name, &options, &console.options.command_arguments)
+}
+
+/// Returns the topic, unless it has been recreated since its dialog was opened.
+fn same_topic<'a>(cluster: &'a ClusterSnapshot, given: &Parameters) -> Result<&'a TopicStatus, String> {
+    let topic = cluster.topic(given.text("topic"))?;
+    let is_same = !given.has("id") || given.text("id") == topic.topic_id.to_string();
+    is_same.then_some(topic).ok_or_else(|| "the topic has been recreated meanwhile: look at it again".to_owned())
 }
 
 /// The verifier would count the deleted records as lost.
@@ -218,7 +222,7 @@ fn empty_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Res
 }
 
 fn parse_empty(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
-    let partitions = cluster.topic(given.text("topic"))?.partitions.len() as i32;
+    let partitions = same_topic(cluster, given)?.partitions.len() as i32;
     Ok(Box::new(Empty { topic: given.text("topic").into(), partitions }))
 }
 
@@ -251,6 +255,11 @@ fn delete_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Re
         }
     };
     Ok(ActionForm::new("Delete this topic?", "Delete topic", body).destructive())
+}
+
+fn parse_delete(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
+    same_topic(cluster, given)?;
+    Ok(Box::new(Delete(given.text("topic").into())))
 }
 
 impl Action for Delete {
@@ -294,15 +303,34 @@ fn produce_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> R
     Ok(ActionForm::new(format!("Produce a record to {}", given.text("topic")), "Produce", body))
 }
 
-fn parse_produce(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
-    let (topic, partition) = (given.text("topic"), given.number::<u16>("partition")?);
-    let count = cluster.topic(topic)?.partitions.len();
-    if let Some(index) = partition.filter(|index| usize::from(*index) >= count) {
-        return Err(format!("{topic} has no partition {index}: write a number below {count}"));
+/// Returns the partition to ask for, or why the record could only time out. Without a key or a partition, it avoids the
+/// partitions that accept no writes.
+fn choose_partition(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Option<PartitionIndex>, String> {
+    let (name, topic) = (given.text("topic"), cluster.topic(given.text("topic"))?);
+    let (asked, count) = (given.number::<u16>("partition")?.map(usize::from), topic.partitions.len());
+    let accepts = |index: &usize| topic.partitions[*index].state(topic.min_isr) < PartitionState::BelowMinIsr;
+    let index = match asked {
+        Some(index) if index >= count => {
+            return Err(format!("the topic has no partition {index}: write a number below {count}"));
+        }
+        Some(index) => index,
+        None if topic.state < PartitionState::BelowMinIsr => return Ok(None),
+        None if given.has("key") => partition_for_key(given.text("key").as_bytes(), count as i32).0 as usize,
+        None => (0..count).find(accepts).unwrap_or(0),
+    };
+    if !accepts(&index) {
+        return Err(format!(
+            "{name}-{index} accepts no writes with acks=all: {}",
+            cluster.reason(name, &topic.partitions[index])
+        ));
     }
+    Ok(Some(PartitionIndex(index as i32)))
+}
+
+fn parse_produce(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
     Ok(Box::new(Produce {
-        topic: topic.into(),
-        partition: partition.map(|index| PartitionIndex(index.into())),
+        topic: given.text("topic").into(),
+        partition: choose_partition(cluster, given)?,
         key: given.has("key").then(|| given.text("key").into()),
         value: given.text("value").into(),
         headers: pairs(given.text("headers"))?,

@@ -80,6 +80,9 @@ impl Sampler {
             sum_up(&mut after, &mut health);
         }
         after.problems = health.problems();
+        after.severity = after.problems.first().map(|problem| problem.severity);
+        let of_partitions = health.partition_problems();
+        after.problems.retain(|problem| !of_partitions.contains(problem));
         after
     }
 

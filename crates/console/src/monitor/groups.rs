@@ -1,9 +1,15 @@
 //! Samples the consumer groups and their lag. A group whose coordinator does not respond keeps its last known state.
 
 use super::{Monitor, Pacer, REQUEST_TIMEOUT};
-use crate::snapshot::{ClusterSnapshot, GroupStatus, GroupsSnapshot};
-use administration::consumer_groups::{ConsumerGroupService, PartitionLag};
-use client::{ClientError, ErrorCode};
+use crate::{
+    offsets::{self, LATEST},
+    snapshot::{ClusterSnapshot, GroupStatus, GroupsSnapshot},
+};
+use administration::{
+    consumer_groups::{ConsumerGroupService, PartitionLag},
+    health::ProbePlan,
+};
+use client::{ClientError, ErrorCode, IsolationLevel};
 use runtime::time;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,6 +21,7 @@ const GROUPS_PER_CALL: usize = 500;
 
 pub(super) async fn run(mut pacer: Pacer) {
     let (monitor, mut service) = (pacer.monitor.clone(), None);
+    let brokers = ProbePlan::new(&monitor.options.client, REQUEST_TIMEOUT);
     loop {
         pacer.wait(2 * monitor.groups().groups.len()).await;
         let at = time::wall_now();
@@ -23,7 +30,7 @@ pub(super) async fn run(mut pacer: Pacer) {
         let sampled = match monitor.cluster().is_reachable() {
             true => {
                 let connect = || ConsumerGroupService::new(monitor.client_options(), REQUEST_TIMEOUT);
-                Box::pin(sample(&monitor, service.get_or_insert_with(connect), &before))
+                Box::pin(sample(&monitor, service.get_or_insert_with(connect), &brokers, &before))
                     .await
                     .map_err(|it| it.to_string())
             }
@@ -46,6 +53,7 @@ pub(super) async fn run(mut pacer: Pacer) {
 async fn sample(
     monitor: &Monitor,
     service: &ConsumerGroupService,
+    brokers: &ProbePlan,
     before: &GroupsSnapshot,
 ) -> Result<BTreeMap<String, GroupStatus>, ClientError> {
     let (names, mut groups) = (Vec::from_iter(service.group_ids().await?), BTreeMap::new());
@@ -53,14 +61,13 @@ async fn sample(
         let chunk: BTreeSet<String> = chunk.iter().cloned().collect();
         let described = Box::pin(service.admin.describe_groups(&chunk)).await;
         let mut committed = Box::pin(service.admin.list_group_offsets(&chunk)).await;
-        let cluster = monitor.cluster();
         for (name, description) in described {
             let offsets = committed.remove(&name).unwrap_or_else(|| Ok(BTreeMap::new()));
             let status = match (description, offsets) {
                 (Ok(description), Ok(offsets)) => {
-                    let partitions = with_ends(PartitionLag::of_group(&description, offsets), &cluster);
-                    let lag = partitions.iter().filter_map(PartitionLag::lag).reduce(i64::saturating_add);
-                    GroupStatus { description: Some(description), partitions, lag, error: None }
+                    let mut partitions = PartitionLag::of_group(&description, offsets);
+                    partitions.sort_by(|one, other| one.partition.cmp(&other.partition));
+                    GroupStatus { description: Some(description), partitions, ..GroupStatus::default() }
                 }
                 (Err(error), _) if error.code() == Some(ErrorCode::GroupIdNotFound) => continue,
                 (Err(error), _) | (_, Err(error)) => GroupStatus {
@@ -71,15 +78,34 @@ async fn sample(
             groups.insert(name, status);
         }
     }
+    Box::pin(add_lag(&mut groups, &monitor.cluster(), brokers)).await;
     Ok(groups)
 }
 
-/// The high watermarks are a moment older than the commits, so a group may seem to be ahead of them.
-fn with_ends(mut partitions: Vec<PartitionLag>, cluster: &ClusterSnapshot) -> Vec<PartitionLag> {
-    for row in &mut partitions {
-        let end = cluster.partition(&row.partition).and_then(|partition| partition.end);
-        row.log_end = end.map(|end| row.committed.as_ref().map_or(end, |committed| end.max(committed.offset)));
+/// Adds the lag. The high watermarks of the snapshot are older than the commits, so a leader is asked again where a
+/// group seems to be ahead of its log. If it does not respond, that lag is unknown.
+async fn add_lag(groups: &mut BTreeMap<String, GroupStatus>, cluster: &ClusterSnapshot, brokers: &ProbePlan) {
+    let mut doubtful = BTreeSet::new();
+    for row in groups.values_mut().flat_map(|group| &mut group.partitions) {
+        row.log_end = cluster.partition(&row.partition).and_then(|partition| partition.end);
+        doubtful.extend(is_ahead(row).then(|| row.partition.clone()));
     }
-    partitions.sort_by(|one, other| one.partition.cmp(&other.partition));
-    partitions
+    let ends =
+        offsets::list(brokers, cluster, &Vec::from_iter(doubtful), LATEST, IsolationLevel::ReadUncommitted).await;
+    for group in groups.values_mut() {
+        for row in &mut group.partitions {
+            match ends.get(&row.partition) {
+                Some(Ok(end)) => row.log_end = *end,
+                Some(Err(_)) if is_ahead(row) => row.log_end = None,
+                Some(Err(_)) | None => {}
+            }
+        }
+        let lags = group.partitions.iter().filter_map(PartitionLag::lag);
+        group.lag = lags.clone().map(|lag| lag.max(0)).reduce(i64::saturating_add);
+        group.ahead = lags.filter(|lag| *lag < 0).count();
+    }
+}
+
+fn is_ahead(row: &PartitionLag) -> bool {
+    row.lag().is_some_and(|lag| lag < 0)
 }

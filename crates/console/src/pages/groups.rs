@@ -67,6 +67,14 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
     visit.page("Groups", "Groups", content)
 }
 
+/// Explains what it means that a group is ahead of the log.
+pub(super) fn ahead_of_log(name: &str, group: &GroupStatus) -> Markup {
+    html! {
+        "The group " a href=(group_url(name)) { (name) } " has committed beyond the end of the log in "
+        (counted(group.ahead, "partition")) ", as after a loss of records. Its members will skip records, or reset."
+    }
+}
+
 fn members(group: &GroupStatus) -> Option<usize> {
     group.description.as_ref().map(|described| described.members.len())
 }
@@ -74,6 +82,7 @@ fn members(group: &GroupStatus) -> Option<usize> {
 fn state_badge(group: &GroupStatus) -> Markup {
     match group.description.as_ref().filter(|_| group.error.is_none()).map(|described| &described.state) {
         None => badge(Tone::Bad, "Unknown"),
+        Some(_) if group.ahead > 0 => badge(Tone::Warning, "Ahead of the log"),
         Some(GroupState::Stable) => badge(Tone::Good, "Stable"),
         Some(state) => badge(if state.has_no_members() { Tone::Neutral } else { Tone::Warning }, &state.to_string()),
     }
@@ -82,7 +91,7 @@ fn state_badge(group: &GroupStatus) -> Markup {
 /// Returns the age of the oldest unread record, if it has been looked up.
 fn behind_by(visit: &Visit, name: &str, group: &GroupStatus) -> String {
     let oldest = || visit.console.monitor.backlog().ages.get(name)?.values().copied().max();
-    known(if group.lag == Some(0) { Some(Duration::ZERO) } else { oldest() }.map(format::duration))
+    known(if group.lag == Some(0) && group.ahead == 0 { Some(Duration::ZERO) } else { oldest() }.map(format::duration))
 }
 
 pub(super) fn trend(visit: &Visit, group: &str) -> Markup {
@@ -155,6 +164,7 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
             @if let Some(error) = group.error.as_ref().or(snapshot.error.as_ref()) {
                 (widgets::error(&format!("this is the last known state of the group: {error}")))
             }
+            @if group.ahead > 0 { div.notice.warning { (ahead_of_log(name, group)) } }
             (open_transactions(&visit, |tp| group.partitions.iter().any(|row| row.partition == *tp)))
         }
         (tiles(&visit, name, group))
@@ -190,8 +200,6 @@ fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
 
 fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
     let (tp, committed) = (&row.partition, row.committed.as_ref().map(|committed| committed.offset));
-    // The row's end is never below its committed offset, even if the log has lost records.
-    let end = row.log_end.min(visit.cluster.partition(tp).and_then(|partition| partition.end));
     let age = || visit.console.monitor.backlog().ages.get(group)?.get(tp).copied();
     let (index, offset) = (tp.partition.to_string(), known(committed.map(|offset| offset.to_string())));
     let unread =
@@ -203,10 +211,11 @@ fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
                 @if let Some(member) = &row.member { (member.client_id) } @else { span.muted { "none" } }
             }
             td.number.optional { (known(committed.map(number))) }
-            td.number.optional { (known(end.map(number))) }
+            td.number.optional { (known(row.log_end.map(number))) }
             td.number {
                 @match row.lag() {
                     Some(lag @ 1..) => a href=(unread) title="Show the unread records" { (number(lag)) },
+                    Some(lag) if lag < 0 => (badge(Tone::Warning, &format!("{} ahead", number(lag.unsigned_abs())))),
                     lag => (known(lag.map(number))),
                 }
             }

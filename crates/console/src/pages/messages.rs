@@ -8,8 +8,8 @@ use super::{
     widgets::{self, field, table},
 };
 use crate::{
-    parameters::url,
-    search::{LIMITS, Rank, Ranking, Scan, ScanStart, SearchQuery},
+    parameters::{Parameters, url},
+    search::{LIMITS, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated},
 };
 use administration::records;
 use axum::{
@@ -160,9 +160,22 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
                     }
                 }
             }
+            @if let Some(address) = looser_search(given) {
+                p.omitted #looser hidden {
+                    a href=(address) { "Search again, ignoring case and the spaces around the text" }
+                }
+            }
+            p.note { "Records of open and aborted transactions are included." }
             (widgets::command(&query.command(given, &visit.console.options.command_arguments)))
         }
     }
+}
+
+/// Returns the address of a search that may find what this one does not.
+fn looser_search(given: &Parameters) -> Option<String> {
+    let (text, trimmed) = (given.text("text"), given.text("text").trim());
+    let differs = text != trimmed || !given.has("ignore-case") && text.contains(char::is_alphabetic);
+    (differs && !trimmed.is_empty()).then(|| given.url("/messages", &[("text", trimmed), ("ignore-case", "on")]))
 }
 
 fn admit(visit: &Visit) -> Result<(SearchQuery, OwnedSemaphorePermit), String> {
@@ -178,7 +191,7 @@ fn streamed<F: Future<Output = ()> + Send + 'static>(write: impl FnOnce(Chunks) 
     task::spawn("console-search", async move {
         runtime::select! {
             () = sender.closed() => {}
-            () = writing => {}
+            _ = isolated(writing) => {}
         }
     });
     Body::from_stream(stream::poll_fn(move |context| receiver.poll_recv(context)))

@@ -3,14 +3,14 @@
 use super::{
     Visit,
     format::{self, counted, known, number},
-    groups::{group_url, trend},
+    groups::{ahead_of_log, group_url, trend},
     topics::topic_url,
     widgets::{self, Tone, badge, capitalized, card, partition_badge, sentence, table, tile},
 };
 use crate::{
     actions,
     parameters::url,
-    snapshot::{ClusterSnapshot, NodeCondition, NodeStatus, PartitionState},
+    snapshot::{ClusterSnapshot, NodeCondition, NodeStatus, PartitionState, TopicStatus},
     traffic,
 };
 use administration::health::{NodeState, Severity};
@@ -18,7 +18,7 @@ use axum::response::Html;
 use maud::{Markup, html};
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// The most problems, partitions and groups that the page lists.
+/// The most problems, topics and groups that the page lists.
 const ROWS_MAX: usize = 5;
 
 pub(crate) async fn page(visit: Visit) -> Html<String> {
@@ -111,48 +111,67 @@ fn partitions_tile(cluster: &ClusterSnapshot) -> Markup {
             offline += usize::from(partition.leader().is_none());
         }
     }
-    let detail = html! { @if cluster.is_reachable() { (number(offline)) " offline" } @else { "unknown" } };
+    let internal: usize = cluster.topics.values().filter(|it| it.is_internal).map(|it| it.partitions.len()).sum();
+    let detail = html! {
+        @if cluster.is_reachable() {
+            (number(offline)) " offline" @if internal > 0 { "; " (number(internal)) " are internal" }
+        } @else {
+            "unknown"
+        }
+    };
     share_tile("Partitions in sync", (all - out_of_sync, all), offline > 0, detail)
 }
 
 fn attention(visit: &Visit) -> Markup {
     let (cluster, backlog) = (&visit.cluster, visit.console.monitor.backlog());
-    let unhealthy = cluster.partitions().filter(|(_, topic, _)| topic.state != PartitionState::InSync);
-    let mut partitions: Vec<_> =
-        unhealthy.map(|(name, topic, it)| (it.state(topic.min_isr), topic.is_internal, name, it)).collect();
-    partitions.retain(|(state, ..)| *state != PartitionState::InSync && cluster.is_reachable());
-    partitions.sort_by_key(|(state, is_internal, ..)| (*is_internal, Reverse(*state)));
+    let groups = visit.console.monitor.groups();
+    let ahead: Vec<_> = groups.groups.iter().filter(|(_, group)| group.ahead > 0).take(ROWS_MAX).collect();
     let content = html! {
         ul.findings {
             @for problem in cluster.problems.iter().take(ROWS_MAX) {
                 li.warning.bad[problem.severity == Severity::Unavailable] { (sentence(&problem.message)) }
             }
+            @for (name, group) in &ahead { li.warning { (ahead_of_log(name, group)) } }
             @for (_, line) in backlog.transactions.iter().take(ROWS_MAX) { li.warning { (line) } }
-            @if cluster.at > 0 && cluster.problems.is_empty() && backlog.transactions.is_empty() {
+            @if cluster.at > 0 && cluster.severity.is_none() && backlog.transactions.is_empty() && ahead.is_empty() {
                 li.good { "Nothing. All nodes are running, and every replica is in sync." }
             }
         }
         (widgets::omitted(cluster.problems.len(), ROWS_MAX, "problem"))
-        @if !partitions.is_empty() {
-            ul.reasons {
-                @for (state, _, name, partition) in partitions.iter().take(ROWS_MAX) {
-                    li {
-                        a href=(topic_url(name)) { (name) "-" (partition.description.partition) }
-                        (partition_badge(*state))
-                        small { (sentence(&cluster.reason(name, partition))) }
-                    }
-                }
-            }
-            @if partitions.len() > ROWS_MAX {
-                p.omitted {
-                    a href="/topics?sort=state&internal=on" {
-                        "All " (number(partitions.len())) " partitions, by topic"
-                    }
-                }
-            }
-        }
+        @if cluster.is_reachable() { (unhealthy_topics(cluster)) }
     };
     html! { div.attention { (card("Needs attention", html! {}, content)) } }
+}
+
+/// Lists the topics with partitions that are not in sync, each with the reason for its worst one.
+fn unhealthy_topics(cluster: &ClusterSnapshot) -> Markup {
+    let mut topics: Vec<_> = cluster.topics.iter().filter(|(_, topic)| topic.state != PartitionState::InSync).collect();
+    topics.sort_by_key(|(_, topic)| (Reverse(topic.state), topic.is_internal));
+    html! {
+        @if !topics.is_empty() {
+            ul.reasons {
+                @for (name, topic) in topics.iter().take(ROWS_MAX) { (unhealthy_topic(cluster, name, topic)) }
+            }
+        }
+        @if topics.len() > ROWS_MAX {
+            p.omitted { a href="/topics?sort=state&internal=on" { "All " (number(topics.len())) " such topics" } }
+        }
+    }
+}
+
+fn unhealthy_topic(cluster: &ClusterSnapshot, name: &str, topic: &TopicStatus) -> Markup {
+    let worst: Vec<_> = topic.partitions.iter().filter(|it| it.state(topic.min_isr) == topic.state).collect();
+    html! {
+        li {
+            a href=(topic_url(name)) { (name) }
+            (partition_badge(topic.state))
+            small {
+                (number(worst.len())) " of " (counted(topic.partitions.len(), "partition"))
+                @if topic.state == PartitionState::BelowMinIsr { ", where writes with acks=all fail" } ". "
+                @if let Some(first) = worst.first() { (sentence(&cluster.reason(name, first))) }
+            }
+        }
+    }
 }
 
 fn nodes(visit: &Visit) -> Markup {
@@ -185,7 +204,7 @@ fn nodes(visit: &Visit) -> Markup {
 fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
     let (id, tone) = (node.id.to_string(), Tone::of_node(node.condition));
     let fault = |label: &str| visit.button("small", label, "fault", &[("fault", &label.to_lowercase()), ("node", &id)]);
-    let start = actions::address("fault", &[("fault", "restart"), ("node", &id)]);
+    let start = actions::address("fault", &[("fault", "restart"), ("node", &id), ("if-down", "1")]);
     let has_proxy = visit.cluster.local.as_ref().is_some_and(|local| local.has_proxy);
     html! {
         article class={ "node " (tone.class()) } aria-label=(capitalized(&node.name())) {

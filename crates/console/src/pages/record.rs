@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     parameters::url,
-    search::{Scan, ScanStart, SearchQuery},
+    search::{Scan, ScanStart, SearchQuery, isolated},
 };
 use administration::records::RecordFilter;
 use axum::{
@@ -94,8 +94,15 @@ async fn find(visit: &Visit) -> Result<ConsumerRecord, String> {
         filter: None,
         ..SearchQuery::parse(&visit.given, &visit.cluster)?
     };
-    let _reading = visit.console.reading.lock().await;
-    let mut scan = Box::pin(Scan::open(visit.console.monitor.clone(), &query)).await;
+    let (reading, monitor) = (visit.console.reading.clone().lock_owned().await, visit.console.monitor.clone());
+    let read = async move {
+        let _reading = reading;
+        first_record(Box::pin(Scan::open(monitor, &query)).await, offset).await
+    };
+    isolated(Box::pin(read)).await.map_err(|error| error.to_string())?
+}
+
+async fn first_record(mut scan: Scan, offset: Offset) -> Result<ConsumerRecord, String> {
     let mut first = None;
     while first.is_none()
         && let Some((_, batch)) = scan.next().await

@@ -101,7 +101,8 @@ fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> M
             );
         }
     };
-    let subject = [("topic", name)];
+    let id = topic.topic_id.to_string();
+    let subject = [("topic", name), ("id", &id)];
     let buttons = html! {
         @if !topic.is_internal {
             (visit.button("primary", "Produce", "produce", &subject))
@@ -113,7 +114,7 @@ fn frame(visit: &Visit, tab: &str, content: impl FnOnce(&str, &TopicStatus) -> M
     let tabs = [
         ("Partitions", topic_url(name)),
         ("Configuration", url("/topic/configuration", &[("name", name)])),
-        ("Messages", url("/messages", &subject)),
+        ("Messages", url("/messages", &[("topic", name)])),
         ("Timeline", url("/timeline", &[("partition", &format!("{name}-0"))])),
     ];
     let min_isr = html! { "min.insync.replicas " (known(topic.min_isr.map(number))) };
@@ -206,7 +207,7 @@ fn consumers(visit: &Visit, topic: &str) -> Markup {
     for (name, group) in snapshot.groups.iter() {
         let mut rows = group.partitions.iter().filter(|row| *row.partition.topic == *topic).peekable();
         if rows.peek().is_some() {
-            groups.push((name, rows.filter_map(|row| row.lag()).reduce(i64::saturating_add)));
+            groups.push((name, rows.filter_map(|row| Some(row.lag()?.max(0))).reduce(i64::saturating_add)));
         }
     }
     groups.sort_by_key(|(_, lag)| Reverse(*lag));

@@ -91,7 +91,10 @@ pub(crate) fn summary(impact: &FailureImpact) -> Markup {
             }
             @for (effect, class, text) in effects {
                 @if let count @ 1.. = impact.count(effect) {
-                    li class=(class) { b { (counted(count, "partition")) } " " (text) }
+                    li class=(class) {
+                        b { (counted(count, "partition")) } " " (text)
+                        @if class == "bad" { small { (examples(impact, effect)) } }
+                    }
                 }
             }
             @if impact.partitions.is_empty() { li.good { "No partition would be affected." } }
@@ -102,6 +105,14 @@ pub(crate) fn summary(impact: &FailureImpact) -> Markup {
             }
         }
     }
+}
+
+/// Names the first partitions with an effect.
+fn examples(impact: &FailureImpact, effect: PartitionEffect) -> String {
+    const EXAMPLES_MAX: usize = 5;
+    let affected = impact.partitions.iter().filter(|partition| partition.effect == effect);
+    let names = affected.take(EXAMPLES_MAX).map(|partition| partition.tp.to_string());
+    Vec::from_iter(names.chain((impact.count(effect) > EXAMPLES_MAX).then(|| "…".to_owned()))).join(", ")
 }
 
 fn row(partition: &AffectedPartition) -> Markup {

@@ -20,9 +20,31 @@ pub(crate) enum ScanStart {
     Live,
 }
 
+/// The partitions that a search covers.
+#[derive(Clone, Debug)]
+pub(crate) struct SearchScope {
+    /// Empty for all topics but the internal ones.
+    topic: String,
+    index: Option<PartitionIndex>,
+}
+
+impl SearchScope {
+    pub(super) fn partitions(&self, cluster: &ClusterSnapshot) -> Vec<PartitionName> {
+        cluster
+            .partitions()
+            .filter(
+                |(name, status, _)| if self.topic.is_empty() { !status.is_internal } else { ***name == *self.topic },
+            )
+            .map(|(name, _, it)| PartitionName { topic: name.clone(), partition: it.description.partition })
+            .filter(|tp| self.index.is_none_or(|index| index == tp.partition))
+            .collect()
+    }
+}
+
 /// A valid search.
 pub(crate) struct SearchQuery {
-    /// Ordered by topic and index.
+    pub(crate) scope: SearchScope,
+    /// The partitions of the scope, ordered by topic and index.
     pub(crate) partitions: Vec<PartitionName>,
     pub(crate) start: ScanStart,
     pub(crate) filter: Option<RecordFilter>,
@@ -31,18 +53,17 @@ pub(crate) struct SearchQuery {
 }
 
 impl SearchQuery {
-    /// Reads the form. Without a topic, the search covers all but the internal ones.
+    /// Reads the form.
     pub(crate) fn parse(given: &Parameters, cluster: &ClusterSnapshot) -> Result<Self, String> {
+        if !cluster.is_reachable() {
+            return Err("no record can be read until a broker responds".to_owned());
+        }
         let (topic, index) = (given.text("topic").trim(), given.number::<i32>("partition")?.map(PartitionIndex));
         let count = if topic.is_empty() { 0 } else { cluster.topic(topic)?.partitions.len() };
-        let partitions: Vec<PartitionName> = cluster
-            .partitions()
-            .filter(|(name, status, _)| if topic.is_empty() { !status.is_internal } else { ***name == *topic })
-            .map(|(name, _, it)| PartitionName { topic: name.clone(), partition: it.description.partition })
-            .filter(|tp| index.is_none_or(|index| index == tp.partition))
-            .collect();
+        let scope = SearchScope { topic: topic.to_owned(), index };
+        let partitions = scope.partitions(cluster);
         if let Some(index) = index.filter(|_| count > 0 && partitions.is_empty()) {
-            return Err(format!("{topic} has no partition {index}: write a number from 0 to {}", count - 1));
+            return Err(format!("the topic {topic} has no partition {index}: write a number from 0 to {}", count - 1));
         }
         let start = match given.text("from") {
             "" | "newest" => ScanStart::Newest,
@@ -56,7 +77,7 @@ impl SearchQuery {
             .has("text")
             .then(|| RecordFilter::new(given.text("text"), given.has("regex"), given.has("ignore-case")));
         let limit = given.number("limit")?.unwrap_or(LIMITS[0]).clamp(1, LIMITS[LIMITS.len() - 1]);
-        Ok(Self { partitions, start, filter: filter.transpose()?, limit })
+        Ok(Self { scope, partitions, start, filter: filter.transpose()?, limit })
     }
 
     /// Returns the command that prints the same records, from oldest to newest.
