@@ -174,10 +174,10 @@ def drive_groups(console, bootstrap, group):
     console.button("Reset offsets")
     expect(console.dialog).to_contain_text("The group has members")
     member.close()
-    console.fill(to="shift", shift=-150)
+    console.fill(to="shift", shift=-150, topic="orders", partition=0)
     expect(console.dialog.get_by_role("row").filter(has_text="orders-0")).to_contain_text("repeats 150")
     console.audit("reset-offsets")
-    console.confirm("--all-topics --shift-by=-150 --execute", "Reset the offsets in 1 partition")
+    console.confirm("--topic=orders:0 --shift-by=-150 --execute", "Reset the offsets in 1 partition")
     expect(console.row("orders-0")).to_contain_text("750")
 
 

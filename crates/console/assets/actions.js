@@ -71,6 +71,8 @@ async function openDialog(address) {
   if (!ok) return toast(html, true);
   dialog.replaceChildren(fragment(html));
   dialog.showModal();
+  // A scenario ends with its faults.
+  dialog.querySelectorAll("pre").forEach((file) => (file.scrollTop = file.scrollHeight));
   const form = dialog.querySelector("form");
   if (!form) return;
   showFields(form);

@@ -159,6 +159,13 @@ impl ClusterHistory {
                 self.add_event(now, EventSubject::Node(node.id), text.to_owned());
             }
         }
+        if let Some(id) = before.active_controller.filter(|_| after.active_controller.is_none()) {
+            self.add_event(
+                now,
+                EventSubject::Node(id),
+                "is no longer the active controller, and no node is".to_owned(),
+            );
+        }
         let elected = after.active_controller.filter(|id| before.at > 0 && before.active_controller != Some(*id));
         if let Some(id) = elected {
             self.add_event(now, EventSubject::Node(id), "becomes the active controller".to_owned());

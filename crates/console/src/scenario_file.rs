@@ -10,7 +10,7 @@ use crate::{
 };
 use scenario::{ClusterSpec, Scenario, TimeSpan, TimelineStep, TopicSpec, Workload, WorkloadKind};
 
-/// The time of the first fault, and the time that the clients get after the last change, in milliseconds.
+/// The time of the first fault, and the time that the clients get after a fault, in milliseconds.
 const LEAD_MS: u64 = 5_000;
 const TAIL_MS: u64 = 20_000;
 /// A topic with more partitions would make the run slow.
@@ -38,7 +38,7 @@ pub(crate) fn write(spec: ClusterSpec, cluster: &ClusterSnapshot, faults: &[Faul
             ..TopicSpec::new(name, topic.partitions.len() as i32)
         },
     );
-    let time = |at: i64| LEAD_MS + (at - first).unsigned_abs() / 100 * 100;
+    let time = |at: i64| LEAD_MS + (at - first - idle_before(at, &faults)).unsigned_abs() / 100 * 100;
     let step = |fault: &&FaultPeriod| TimelineStep {
         at: Some(TimeSpan::millis(time(fault.from))),
         fault: Some(fault.kind.to_owned()),
@@ -58,6 +58,16 @@ pub(crate) fn write(spec: ClusterSpec, cluster: &ClusterSnapshot, faults: &[Faul
     };
     // Loading checks the scenario, and drops the properties that hold an address or a credential.
     Ok(Scenario::parse(&scenario.to_toml()).map_err(|error| error.message)?.to_toml())
+}
+
+/// Returns the time that is left out before `at`, so that no period without a fault is longer than [`TAIL_MS`].
+fn idle_before(at: i64, sorted: &[&FaultPeriod]) -> i64 {
+    let (mut omitted, mut busy_until) = (0, None);
+    for fault in sorted.iter().take_while(|fault| fault.from <= at) {
+        omitted += busy_until.map_or(0, |until: i64| (fault.from - until.min(fault.from) - TAIL_MS as i64).max(0));
+        busy_until = busy_until.max(Some(fault.to.unwrap_or(i64::MAX)));
+    }
+    omitted
 }
 
 fn selector(fault: &FaultPeriod, all: &[&FaultPeriod], topic: &str) -> String {
@@ -83,8 +93,8 @@ mod tests {
             |kind, node, from, to| FaultPeriod { kind, node, from, to, led: led.clone(), was_active_controller: false };
         let faults = [
             fault("kill", 2, 1_000, Some(4_000)),
-            fault("pause", 1, 9_000, None),
-            fault("restart", 3, 9_500, Some(9_510)),
+            fault("pause", 1, 90_000, None),
+            fault("restart", 3, 90_500, Some(90_510)),
         ];
         let mut spec = ClusterSpec::default();
         spec.properties.set("ssl.keystore.password", "hunter2");
@@ -92,7 +102,7 @@ mod tests {
         let steps = Scenario::parse(&text).unwrap().timeline.into_iter();
         let steps =
             steps.map(|step| format!("{} {} {:?}", step.at.unwrap(), step.node.unwrap(), step.duration.map(|it| it.0)));
-        assert_eq!(Vec::from_iter(steps), ["5s leader of orders-0 Some(3s)", "13s 1 None", "13500ms 3 Some(100ms)"]);
+        assert_eq!(Vec::from_iter(steps), ["5s leader of orders-0 Some(3s)", "28s 1 None", "28500ms 3 Some(100ms)"]);
         assert!(!text.contains("hunter2"));
     }
 }

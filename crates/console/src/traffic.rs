@@ -14,7 +14,7 @@ use runtime::{
     rand,
     sync::{AsyncMutex, Lock, Shutdown, ShutdownTrigger, shutdown},
     task::{self, JoinHandle},
-    time,
+    time::{self, Instant},
 };
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -51,7 +51,7 @@ pub(crate) struct TrafficReport {
     /// Sends that ended in an error, and the last such error.
     pub(crate) failed: u64,
     pub(crate) error: Option<String>,
-    /// The longest time that a send took.
+    /// The longest time that a send took, or has taken so far.
     pub(crate) longest_wait: Duration,
 }
 
@@ -67,6 +67,8 @@ struct PartitionLedger {
     unread: BTreeSet<u64>,
     /// The highest number that was read. Numbers start at 1.
     last_read: u64,
+    /// When the send in progress began.
+    waiting_since: Option<Instant>,
 }
 
 impl TrafficLedger {
@@ -98,7 +100,10 @@ impl SampleTraffic {
     }
 
     pub(crate) fn report(&self) -> TrafficReport {
-        self.ledger.lock().report.clone()
+        let ledger = self.ledger.lock();
+        let waiting = ledger.partitions.iter().filter_map(|it| it.waiting_since).filter(|_| ledger.report.is_running);
+        let longest_wait = waiting.map(Instant::elapsed).fold(ledger.report.longest_wait, Duration::max);
+        TrafficReport { longest_wait, ..ledger.report.clone() }
     }
 
     /// Creates the topic if it is missing, and starts the clients. They end by themselves when the console is idle.
@@ -191,9 +196,11 @@ impl Clients {
         let interval = Duration::from_secs(PARTITIONS.unsigned_abs().into()) / RATE;
         for number in 1..u64::MAX {
             let (started_at, record) = (time::now(), self.order(partition, number));
+            self.ledger.lock().partitions[partition as usize].waiting_since = Some(started_at);
             let result = producer.send(TOPIC, Some(PartitionIndex(partition)), record).await;
             {
                 let mut ledger = self.ledger.lock();
+                ledger.partitions[partition as usize].waiting_since = None;
                 ledger.report.longest_wait = ledger.report.longest_wait.max(started_at.elapsed());
                 match result {
                     Ok(_) => ledger.acknowledge(partition as usize, number),

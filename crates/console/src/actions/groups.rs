@@ -15,7 +15,7 @@ use administration::{
     consumer_groups::{ConsumerGroupService, PartitionReset, ResetError, ResetScope, ResetTarget, TopicScope},
     records,
 };
-use client::Offset;
+use client::{Offset, PartitionIndex};
 use futures_util::future::BoxFuture;
 use maud::{Markup, html};
 use runtime::time;
@@ -29,7 +29,7 @@ pub(super) static KINDS: [ActionKind; 1] = [ActionKind { name: "reset-offsets", 
 struct Reset {
     group: String,
     /// `None` is every topic with a committed offset.
-    topic: Option<String>,
+    topic: Option<TopicScope>,
     target: ResetTarget,
     /// The target as an option of the command.
     option: String,
@@ -55,6 +55,7 @@ fn form(console: &Console, _: &ClusterSnapshot, given: &Parameters) -> Result<Ac
                 }
             }))
         }
+        (field("Partition of that topic", html! { input name="partition" type="number" min="0" placeholder="All"; }))
         div data-when="to=offset" { (field("Offset", html! { input name="offset" type="number" value="0"; })) }
         div data-when="to=shift" {
             (field("Records; negative to go back", html! { input name="shift" type="number" value="-10"; }))
@@ -81,16 +82,19 @@ fn parse(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, Str
         }
         other => return Err(format!("invalid target '{other}': write earliest, latest, offset, shift or time")),
     };
-    let topic = given.has("topic").then(|| given.text("topic").to_owned());
+    let partitions = BTreeSet::from_iter(given.number::<i32>("partition")?.map(PartitionIndex));
+    if !partitions.is_empty() && !given.has("topic") {
+        return Err("choose the topic of the partition".to_owned());
+    }
+    let topic = given.has("topic").then(|| TopicScope { topic: given.text("topic").to_owned(), partitions });
     Ok(Box::new(Reset { group: given.text("group").to_owned(), topic, target, option }))
 }
 
 impl Reset {
     async fn plan(&self, service: &ConsumerGroupService) -> Result<Vec<PartitionReset>, ResetError> {
-        let whole = |topic: String| ResetScope::Topics(vec![TopicScope { topic, partitions: BTreeSet::new() }]);
+        let only = |topic: TopicScope| ResetScope::Topics(vec![topic]);
         Box::pin(service.check_empty(&self.group)).await?;
-        Box::pin(service.plan(&self.group, &self.topic.clone().map_or(ResetScope::Committed, whole), &self.target))
-            .await
+        Box::pin(service.plan(&self.group, &self.topic.clone().map_or(ResetScope::Committed, only), &self.target)).await
     }
 }
 
@@ -107,7 +111,9 @@ fn describe(error: ResetError) -> String {
 
 impl Action for Reset {
     fn command(&self, console: &Console) -> String {
-        let scope = self.topic.as_ref().map_or("--all-topics".to_owned(), |topic| format!("--topic={topic}"));
+        let scope = self.topic.as_ref().map_or("--all-topics".to_owned(), |TopicScope { topic, partitions }| {
+            format!("--topic={topic}{}", partitions.first().map(|index| format!(":{index}")).unwrap_or_default())
+        });
         let options = [&*scope, &*self.option, "--execute"];
         shell::command("group reset-offsets", &self.group, &options, &console.options.command_arguments)
     }

@@ -30,9 +30,14 @@ pub(super) async fn run(mut pacer: Pacer) {
         let sampled = match monitor.cluster().is_reachable() {
             true => {
                 let connect = || ConsumerGroupService::new(monitor.client_options(), REQUEST_TIMEOUT);
-                Box::pin(sample(&monitor, service.get_or_insert_with(connect), &brokers, &before))
-                    .await
-                    .map_err(|it| it.to_string())
+                Box::pin(sample(&monitor, service.get_or_insert_with(connect), &brokers, &before)).await.map_err(
+                    |error| match error {
+                        ClientError::NoBroker { .. } => {
+                            "a broker that may coordinate some of them does not respond".to_owned()
+                        }
+                        other => other.to_string(),
+                    },
+                )
             }
             false => Err("no broker responds".to_owned()),
         };

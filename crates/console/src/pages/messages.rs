@@ -166,7 +166,9 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
                 }
             }
             p.note { "Records of open and aborted transactions are included." }
-            (widgets::command(&query.command(given, &visit.console.options.command_arguments)))
+            @if let Some(text) = query.command(given, &visit.console.options.command_arguments) {
+                (widgets::command(&text))
+            }
         }
     }
 }

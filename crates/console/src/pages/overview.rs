@@ -140,7 +140,7 @@ fn attention(visit: &Visit) -> Markup {
         (widgets::omitted(cluster.problems.len(), ROWS_MAX, "problem"))
         @if cluster.is_reachable() { (unhealthy_topics(cluster)) }
     };
-    html! { div.attention { (card("Needs attention", html! {}, content)) } }
+    card("Needs attention", html! {}, content)
 }
 
 /// Lists the topics with partitions that are not in sync, each with the reason for its worst one.

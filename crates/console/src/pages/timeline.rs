@@ -27,7 +27,13 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
     let subtitle = html! { "The last ten minutes, since the console was opened. Times are in UTC." };
     let content = html! {
         (widgets::heading("Timeline", subtitle, cluster_buttons(&visit)))
-        section.card { div #timeline data-keep {} }
+        section.card {
+            div #timeline data-keep {}
+            p.note {
+                "A bar in a broker's lane shows when it leads the selected partition, a shaded box is a fault, and a "
+                "dot is an event. A partition is underlined while its ISR is smaller. Point at any of them for details."
+            }
+        }
     };
     visit.page("Timeline", "Timeline", content)
 }

@@ -155,10 +155,10 @@ pub(crate) async fn partitions(visit: Visit) -> Html<String> {
                 }))
                 (pager)
                 p.note.key {
-                    span.replica.leader { "1" }
-                    "leader" span.replica { "2" }
-                    "in sync" span.replica.out { "3" }
-                    "not in sync"
+                    span.replica.leader { "n" }
+                    "broker n leads" span.replica { "n" }
+                    "is in sync" span.replica.out { "n" }
+                    "is not"
                 }
                 (size_note(&visit))
             }

@@ -80,8 +80,8 @@ impl SearchQuery {
         Ok(Self { scope, partitions, start, filter: filter.transpose()?, limit })
     }
 
-    /// Returns the command that prints the same records, from oldest to newest.
-    pub(crate) fn command(&self, given: &Parameters, connection: &[String]) -> String {
+    /// Returns the command that prints the same records, from oldest to newest. It reads only one topic.
+    pub(crate) fn command(&self, given: &Parameters, connection: &[String]) -> Option<String> {
         let mut options: Vec<String> = given
             .has("partition")
             .then(|| format!("--partition={}", given.text("partition").trim()))
@@ -99,7 +99,10 @@ impl SearchQuery {
             options.extend(["--grep".to_owned(), given.text("text").to_owned()]);
             options.extend(["regex", "ignore-case"].into_iter().filter(|it| given.has(it)).map(|it| format!("--{it}")));
         }
-        let topic = Some(given.text("topic").trim()).filter(|topic| !topic.is_empty()).unwrap_or("TOPIC");
-        shell::command("consume", topic, &options.iter().map(String::as_str).collect::<Vec<_>>(), connection)
+        let options: Vec<&str> = options.iter().map(String::as_str).collect();
+        let is_per_partition = self.start == ScanStart::Newest && self.filter.is_none() && self.partitions.len() > 1;
+        let remark = if is_per_partition { format!(" # {} of each partition", self.limit) } else { String::new() };
+        let topic = Some(&self.scope.topic).filter(|topic| !topic.is_empty())?;
+        Some(shell::command("consume", topic, &options, connection) + &remark)
     }
 }
