@@ -102,13 +102,13 @@ def test_three_brokers_grow_to_five_and_drain_to_three_under_verify(gregor, clus
     cluster.control("add")
     cluster.control("add")
     verify = [gregor, "verify", "-b", cluster.bootstrap, "--topic", "checked", "--keep", "-r", "3", "--rate", "500"]
-    with subprocess.Popen([*verify, "--for", "60s", "-o", "json"], stdout=subprocess.PIPE) as verifying:
+    with subprocess.Popen([*verify, "--for", "150s", "-o", "json"], stdout=subprocess.PIPE) as verifying:
         run(gregor, "consume", "-b", cluster.bootstrap, "checked", "--wait", "60s", "--from-beginning", "-n", 1)
         before = {key: partition.replicas for key, partition in operator.partitions().items()}
         preview = operator.json("rebalance")
         assert {key: partition.replicas for key, partition in operator.partitions().items()} == before
 
-        grown = operator.json("rebalance", "--throttle", "10MB", "--execute")
+        grown = operator.json("rebalance", "--throttle", "10MB", "--concurrency", 30, "--execute")
         assert grown["brokers"] == preview["brokers"]
         assert "__consumer_offsets" in {move["topic"] for move in grown["moves"]}
         operator.assert_even([1, 2, 3, 4, 5])
@@ -116,7 +116,7 @@ def test_three_brokers_grow_to_five_and_drain_to_three_under_verify(gregor, clus
 
         assert "replication factor of 3" in operator.error("drain", 3, 4, 5, "--execute")
         assert "drain 4` first" in operator.error("unregister", 4)
-        drained = operator.json("drain", 4, 5, "--execute")
+        drained = operator.json("drain", 4, 5, "--concurrency", 30, "--execute")
         assert all(set(move["from"]) - set(move["to"]) in ({4}, {5}, {4, 5}) for move in drained["moves"])
         operator.assert_even([1, 2, 3])
         assert verifying.poll() is None, "the verification ended before the moves"

@@ -111,8 +111,9 @@ pub const IMAGE_DEFAULTS: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
 ];
 
-/// The values of Bitnami's `server.properties` on which its single-node examples rely.
-pub const BITNAMI_DEFAULTS: &[(&str, &str)] = &[
+/// The values in the `server.properties` of Kafka's and Bitnami's images without which a single node has no groups or
+/// transactions.
+pub const SINGLE_REPLICA_DEFAULTS: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
     ("transaction.state.log.replication.factor", "1"),

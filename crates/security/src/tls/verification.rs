@@ -22,8 +22,8 @@ use rustls::{
 use std::{io, sync::Arc};
 
 /// The cure for a certificate of X.509 version 1, which rustls does not verify. Any extension makes it version 3.
-pub(super) const VERSION_1_ADVICE: &str = "sign it again with `openssl x509 -in OLD.crt -CA ca.crt -CAkey ca.key \
-     -days 365 -extfile <(echo subjectAltName=DNS:HOST) -out NEW.crt`";
+pub(super) const VERSION_1_ADVICE: &str = "sign it again with `openssl x509 -req -in NAME.csr -CA ca.crt \
+     -CAkey ca.key -days 365 -extfile <(echo subjectAltName=DNS:HOST) -out NAME.crt`";
 
 #[derive(Debug)]
 struct TrustStore {

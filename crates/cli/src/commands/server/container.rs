@@ -27,14 +27,10 @@ pub fn load(overrides: &[String]) -> Result<Properties, CliError> {
     let set = || properties.iter().filter(|(_, property)| property.origin != PropertyOrigin::CommandLine);
     // Keys with the `gregor.` prefix, some of which the image itself sets, do not disable the defaults.
     let is_configured = set().any(|(key, _)| !key.starts_with("gregor."));
-    let defaults = if set().any(|(_, property)| property.variable.as_deref().is_some_and(environment::is_bitnami)) {
-        environment::BITNAMI_DEFAULTS
-    } else if is_configured {
-        &[]
-    } else {
-        environment::IMAGE_DEFAULTS
-    };
-    for (key, value) in defaults {
+    let is_bitnami = set().any(|(_, property)| property.variable.as_deref().is_some_and(environment::is_bitnami));
+    let node = environment::IMAGE_DEFAULTS.iter().filter(|_| !is_configured);
+    let replicas = environment::SINGLE_REPLICA_DEFAULTS.iter().filter(|_| is_bitnami || !is_configured);
+    for (key, value) in node.chain(replicas) {
         properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
     }
     if properties.get("log.dir").is_none() {
