@@ -289,7 +289,7 @@ impl Format {
 
 #[cfg(test)]
 mod tests {
-    use crate::*;
+    use super::*;
     use protocol::api::API_TABLE;
 
     /// Gives each array two elements, and each string and nullable struct a value.

@@ -3,6 +3,11 @@ use crate::health::NodeState::{self, CutFromClients, Down, Isolated, Paused, Run
 use crate::health::probe::ProbeReply;
 use client::{ClientError, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, admin::TopicDescription};
 
+/// Places a key of one letter as Kafka does.
+fn placement(key: &str, count: usize) -> PartitionIndex {
+    PartitionIndex(i32::from(key.as_bytes()[0]) % count as i32)
+}
+
 fn probe(address: &str, responds: bool) -> Probe {
     let reply = ProbeReply { brokers: BTreeMap::new(), quorum: QuorumState::Unknown, voters: Vec::new() };
     let result = responds.then_some(reply).ok_or(ProbeFailure::Definite("connection refused".into()));
@@ -102,7 +107,7 @@ fn offline_partition_is_obstacle_only_for_its_own_groups() {
     let obstacles = |group: &str| {
         let (mut health, mut offsets) = (cluster("localhost:1", &[(1, "localhost:1", true)]), topic(&[1], &[1]));
         offsets.partitions[0].leader = None;
-        health.add_topics(BTreeMap::from([("one".to_owned(), Ok(offsets))]), &scope(&[group], true));
+        health.add_topics(BTreeMap::from([("one".to_owned(), Ok(offsets))]), &scope(&[group], true), placement);
         health.obstacles(&scope(&[group], true)).len()
     };
     // The hashes are 97 and 98.
@@ -127,7 +132,7 @@ fn topic_that_cannot_be_described_is_problem_unless_it_is_gone() {
     let problems = |code: ErrorCode| {
         let mut health = cluster("localhost:1", &[(1, "localhost:1", true)]);
         let error = ClientError::Broker { code, message: None };
-        health.add_topics(BTreeMap::from([("one".to_owned(), Err(error))]), &SurveyScope::Everything);
+        health.add_topics(BTreeMap::from([("one".to_owned(), Err(error))]), &SurveyScope::Everything, placement);
         lines(&health)
     };
     assert_eq!(problems(ErrorCode::UnknownTopicOrPartition), "");

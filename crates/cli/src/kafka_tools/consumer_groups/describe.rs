@@ -213,7 +213,7 @@ mod tests {
                 partition: orders(0),
                 committed: Some(committed),
                 log_end: Some(Offset(5)),
-                member: Some(member()),
+                member: Some(member().into()),
             },
             PartitionLag { partition: orders(1), committed: None, log_end: None, member: None },
         ];
