@@ -62,6 +62,9 @@ struct Shared {
     in_flight: Arc<()>,
 }
 
+/// Where a simulation gets the host's events, and where it puts them.
+type SimulatedLink = (EventSource, mpsc::UnboundedSender<HostEvent>);
+
 #[derive(Default)]
 struct State {
     journal: Journal,
@@ -75,7 +78,7 @@ struct State {
     /// The aborted transactions that the timeline has asked for, and that are not written yet.
     aborts_due: u32,
     /// The host's events, until the observer takes them, and in a simulation their source.
-    incoming: Option<(mpsc::UnboundedReceiver<HostEvent>, Option<(EventSource, mpsc::UnboundedSender<HostEvent>)>)>,
+    incoming: Option<(mpsc::UnboundedReceiver<HostEvent>, Option<SimulatedLink>)>,
     tool_result: Option<ToolResult>,
     /// Whether the instances may start.
     is_set_up: bool,

@@ -73,7 +73,11 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     let is_alike = |step: &TimelineStep| base.timeline.iter().any(|own| own.fault == step.fault);
     let mut plans = planner.enumerate();
     plans.retain(|plan| plan.scenario.timeline.iter().any(is_alike));
-    plans.sort_by_key(|plan| plan.scenario.timeline.iter().all(|step| step.until.is_none()));
+    // Holds come first, and of those the one that waits for the first commit, which depends on no measured count.
+    plans.sort_by_cached_key(|plan| {
+        let until = plan.scenario.timeline.iter().find_map(|step| step.until.clone());
+        (until.is_none(), until)
+    });
     let others = plans.into_iter().map(|plan| scripted(&plan.scenario)).filter(|other| other.timeline != base.timeline);
     in_lockstep.clone().into_iter().chain(others).collect()
 }

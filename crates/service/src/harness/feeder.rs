@@ -95,7 +95,7 @@ pub async fn abort_on_request(shared: Arc<Shared>) {
     /// A reader of uncommitted records may be busy, and must still find them.
     const BEFORE_ABORT: Duration = Duration::from_millis(50);
     loop {
-        let earlier = shared.until(|state| (state.aborts_due > 0).then(|| state.journal.aborted.len())).await;
+        let earlier = shared.until(|state| (state.aborts_due > 0).then_some(state.journal.aborted.len())).await;
         let records = input::to_abort(&shared.scenario, earlier as u32);
         shared.update(|state| state.journal.aborted.extend(records.iter().map(|record| record.id.clone())));
         let producer = producer(&shared, Some("gregor-aborted-input".into()));

@@ -137,8 +137,9 @@ async fn expire(shared: &Shared, instance: usize, cluster: &Cluster, is_dead: bo
     const ATTEMPTS_TIMEOUT: Duration = Duration::from_secs(45);
     let (members, ids) = shared.update(|state| {
         state.journal.release(instance);
-        let own = state.traffic.producers.extract_if(.., |_, owner| is_dead && *owner == instance);
-        let ids: BTreeSet<String> = own.map(|(id, _)| id).collect();
+        let own = state.traffic.producers.iter().filter(|(_, owner)| is_dead && **owner == instance);
+        let ids: BTreeSet<String> = own.map(|(id, _)| id.clone()).collect();
+        state.traffic.producers.retain(|id, _| !ids.contains(id));
         (state.traffic.members.remove(&instance).unwrap_or_default(), ids)
     });
     if shared.service.waits_for_timeouts {

@@ -176,11 +176,13 @@ impl Search<'_> {
             while running.len() < self.jobs.get() && ending == sweep_report::Ending::Complete {
                 let Some(plan) = plans.next() else { break };
                 let waits = plan.scenario.service().is_some_and(|service| service.waits_for_timeouts);
-                let needed = run_time
-                    + if waits && plan.stage == Stage::Combinations { TIMEOUTS_RESERVE } else { Duration::ZERO };
-                if self.last_start.is_some_and(|last| time::now() + needed > last) {
+                let is_too_late = |needed| self.last_start.is_some_and(|last| time::now() + needed > last);
+                if is_too_late(run_time) {
                     ending = sweep_report::Ending::TimeLimit;
                     break;
+                }
+                if waits && plan.stage == Stage::Combinations && is_too_late(run_time + TIMEOUTS_RESERVE) {
+                    continue;
                 }
                 running.push(Box::pin(async move { self.run_numbered(&plan.scenario, Some(&plan)).await }));
             }
