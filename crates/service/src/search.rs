@@ -151,7 +151,7 @@ impl Planner<'_> {
 
     fn single_faults(&self, round: usize) -> Timelines {
         // A kill alone can find an early commit too, but only by winning a race, so its failure repeats less often.
-        let mut all = self.holds_until_commit(round);
+        let mut all = Timelines::from_iter(self.hold_until_commit(1, 0).filter(|_| round == 0));
         let kill = |at: Trigger| (format!("kill {}", at.describe()), vec![at.step("client-kill", Some(DOWNTIME_MS))]);
         for api in DECISIVE {
             all.extend(self.trigger(Trigger::Before, api, round).map(kill));
@@ -167,6 +167,9 @@ impl Planner<'_> {
             let overtaken = self.service().ordered.then(|| at.hold(api, OVERTAKE_MS));
             let steps = overtaken.into_iter().chain([at.on_messages("reject-request", api)]);
             all.push((format!("reject Produce {nth}"), steps.collect()));
+        }
+        if round == 0 {
+            all.extend(self.further_holds());
         }
         if let Some(at) = produce.or(fetch) {
             all.push((format!("SIGTERM {}", at.describe()), vec![at.step("client-restart", Some(DOWNTIME_MS))]));
@@ -184,22 +187,21 @@ impl Planner<'_> {
         all
     }
 
-    /// Returns the holds of all output, and of each topic's: a service may wait for one write and not for another.
-    fn holds_until_commit(&self, round: usize) -> Timelines {
-        let mut all = Vec::from_iter(self.hold_until_commit(round));
-        let topics = Some(&self.service().output).filter(|topics| topics.len() > 1 && round == 0);
+    /// Returns the hold of later output, and that of each topic's: a service may wait for one write and not for another.
+    fn further_holds(&self) -> Timelines {
+        let mut all = Vec::from_iter(self.hold_until_commit(2, self.profile.commits_before_second_produce));
+        let topics = Some(&self.service().output).filter(|topics| topics.len() > 1);
         for topic in topics.into_iter().flatten() {
-            let Some((_, mut steps)) = self.hold_until_commit(1) else { break };
+            let Some((_, mut steps)) = self.hold_until_commit(1, 0) else { break };
             steps[0].topic = Some(topic.clone());
             all.push((format!("hold Produce to {topic} until a commit, then kill"), steps));
         }
         all
     }
 
-    /// Returns the timeline that kills a service as soon as it commits while an output has not left. It needs no luck,
-    /// because it waits for the commit.
-    fn hold_until_commit(&self, round: usize) -> Option<(String, Vec<TimelineStep>)> {
-        let (nth, commits) = *[(2, self.profile.commits_before_second_produce), (1, 0)].get(round)?;
+    /// Returns the timeline that kills a service as soon as it commits while an output has not left. The hold starts
+    /// at the `nth` Produce, which follows that many `commits` in the run without faults.
+    fn hold_until_commit(&self, nth: u64, commits: u64) -> Option<(String, Vec<TimelineStep>)> {
         let has = |api| self.count(Trigger::After(api, 1)) > 0;
         // Automatic commits may be on although a short run has seen none, even beside transactions.
         if nth > self.profile.produce_requests || !(has("OffsetCommit") || self.profile.joins_group) {
