@@ -18,14 +18,14 @@ class Console:
     """One tab. It collects script errors, violations of the Content-Security-Policy and requests to other hosts."""
 
     def __init__(self, browser, url):
-        self.origin = re.match(r"http://[^/]+", url)[0]
+        self.origin = "http://" + re.match(r"http://(?:[^/]*@)?([^/]+)", url)[1]
         self.page = browser.new_context(viewport={"width": 1440, "height": 900}).new_page()
         self.page.set_default_timeout(TIMEOUT_MS)
         self.errors = []
         self.page.on("pageerror", lambda error: self.errors.append(error.stack))
         self.page.on("dialog", lambda dialog: (self.errors.append(f"a script ran: {dialog.message}"), dialog.dismiss()))
         self.page.on("console", lambda line: "Content Security Policy" in line.text and self.errors.append(line.text))
-        self.page.on("request", lambda sent: sent.url.startswith(self.origin) or self.errors.append(sent.url))
+        self.page.on("request", lambda sent: sent.url.startswith((self.origin, url)) or self.errors.append(sent.url))
         self.page.goto(url)
         self.main = self.page.locator("main")
         self.dialog = self.page.get_by_role("dialog")

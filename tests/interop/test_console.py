@@ -106,7 +106,7 @@ def commit(bootstrap, offsets):
 
 
 def request(url, method, path, **headers):
-    connection = http.client.HTTPConnection(urllib.parse.urlsplit(url).netloc, timeout=30)
+    connection = http.client.HTTPConnection(urllib.parse.urlsplit(url).netloc.rpartition("@")[2], timeout=30)
     connection.request(method, path, headers=headers)
     return connection.getresponse()
 
@@ -234,7 +234,9 @@ def test_console_drives_every_page_and_action_with_hostile_names(start, visit, w
     console.section("Overview")
     console.main.locator(".rack").filter(has_text=HOSTILE_RACK).get_by_text("What if this rack fails?").click()
     expect(console.main).to_contain_text("The quorum would survive, with 2 of 3 voters")
-    expect(console.row("orders-").filter(has_text="New leader")).to_have_count(1)
+    partitions = json.loads(cluster("topic", "describe", "orders", "-o", "json"))
+    led = sum(partition["leader"] == 3 for partition in partitions)
+    expect(console.row("orders-").filter(has_text="New leader")).to_have_count(led)
     console.audit("what-if")
     drive_removal(console)
     console.open("/topic?name=" + urllib.parse.quote(HOSTILE))
@@ -469,11 +471,11 @@ def test_console_needs_token_and_shows_denied_requests_in_place(start, serve, vi
     [alice] = cluster.directory.glob("*/alice.properties")
     url = serve("--command-config", alice)
     for address in cluster.url, url:
-        assert [request(address, "GET", path).status for path in ("/", "/console.js", "/?token=0")] == [401] * 3
+        assert [request(address, "GET", path).status for path in ("/", "/console.js", "/login")] == [401] * 3
     assert (cluster.directory / "console.url").stat().st_mode & 0o077 == 0
 
     console = visit(url)
-    assert "token" not in console.page.url
+    assert console.page.url == console.origin + "/" and console.page.context.cookies() == []
     expect(console.node(1)).to_contain_text("Running")
     for section in "Groups", "Timeline", "Topics":
         console.section(section)

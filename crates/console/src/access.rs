@@ -3,20 +3,23 @@
 //! - Any web page can make a browser call `localhost`, directly or under a name of its own that it points there (DNS
 //!   rebinding). The first kind of request has a foreign `Origin` or `Sec-Fetch-Site`, and the second a foreign `Host`.
 //!   Even a link can start a search or a download, so one to any page but the overview needs a confirmation.
-//! - Any user of the host can connect. If the console holds credentials, it therefore requires a random token: first in
-//!   the URL, and then in a cookie.
+//! - Any user of the host can connect. If the console holds credentials, it therefore requires a random token, as the
+//!   password of basic authentication (RFC 7617). A browser would send a cookie to other users' ports too.
 //! - GET changes nothing, so a read-only console refuses every other method.
 
-use crate::{ConsoleOptions, parameters::Parameters};
+use crate::ConsoleOptions;
 use axum::{
     extract::{Request, State},
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header},
     middleware::Next,
     response::{Html, IntoResponse, Redirect, Response},
 };
+use base64::{Engine, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, html};
 use std::sync::Arc;
 
+const USER: &str = "gregor";
+const LOGIN_PATH: &str = "/login";
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
      connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 const RESPONSE_HEADERS: [(&str, &str); 6] = [
@@ -39,7 +42,7 @@ pub(crate) struct AccessPolicy {
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Serve,
-    /// The URL has the token, which moves into a cookie.
+    /// The browser has learned the token from the URL, and goes on to one without it.
     LogIn,
     /// The user has followed a link on another site.
     Confirm,
@@ -60,18 +63,12 @@ impl AccessPolicy {
     /// Returns the address for the user. One with a token avoids `localhost`, where another user could listen on IPv6.
     pub(crate) fn url(&self) -> String {
         match &self.token {
-            Some(token) => format!("http://127.0.0.1:{}/?token={token}", self.port),
+            Some(token) => format!("http://{USER}:{token}@127.0.0.1:{}{LOGIN_PATH}", self.port),
             None => format!("http://localhost:{}", self.port),
         }
     }
 
-    /// All ports of a host share its cookies, so the name has the port.
-    fn cookie_name(&self) -> String {
-        format!("gregor-console-{}", self.port)
-    }
-
     fn judge(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Verdict {
-        let query = uri.query().unwrap_or_default();
         if is_foreign(method, headers) {
             return Verdict::Refuse(
                 StatusCode::FORBIDDEN,
@@ -79,14 +76,13 @@ impl AccessPolicy {
             );
         }
         if let Some(token) = &self.token {
-            if method == Method::GET && is_same_secret(Parameters::parse(query.as_bytes()).text("token"), token) {
-                return Verdict::LogIn;
-            }
-            let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
-            let mut cookies = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
-            if !cookies.any(|(name, value)| name == self.cookie_name() && is_same_secret(value, token)) {
+            let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
+            if !is_same_secret(given, &format!("Basic {}", STANDARD.encode(format!("{USER}:{token}")))) {
                 let advice = "this console needs its token: open the whole address that gregor printed";
                 return Verdict::Refuse(StatusCode::UNAUTHORIZED, advice);
+            }
+            if method == Method::GET && uri.path() == LOGIN_PATH {
+                return Verdict::LogIn;
             }
         }
         if self.is_read_only && method != Method::GET {
@@ -100,12 +96,15 @@ impl AccessPolicy {
 pub(crate) async fn guard(State(policy): State<Arc<AccessPolicy>>, request: Request, next: Next) -> Response {
     let mut response = match policy.judge(request.method(), request.uri(), request.headers()) {
         Verdict::Serve => next.run(request).await,
+        Verdict::Refuse(status @ StatusCode::UNAUTHORIZED, reason) => {
+            (status, [(header::WWW_AUTHENTICATE, r#"Basic realm="gregor""#)], reason).into_response()
+        }
         Verdict::Refuse(status, reason) => (status, reason).into_response(),
         Verdict::Confirm => (StatusCode::FORBIDDEN, confirmation(request.uri())).into_response(),
         Verdict::LogIn => {
-            let (name, token) = (policy.cookie_name(), policy.token.as_deref().unwrap_or_default());
-            let cookie = format!("{name}={token}; Path=/; HttpOnly; SameSite=Lax");
-            ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
+            // A relative address would keep the credentials.
+            let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+            Redirect::to(&format!("http://{host}/")).into_response()
         }
     };
     for (name, value) in RESPONSE_HEADERS {
@@ -187,12 +186,14 @@ mod tests {
     #[test]
     fn token_admits_only_reads_when_console_is_read_only() {
         let policy = AccessPolicy { port: 1, token: Some("secret".into()), is_read_only: true };
-        let cookie = [("cookie", "a=b; gregor-console-1=secret")];
-        for query in ["", "?token=", "?token=secre", "?token=secrets"] {
-            assert_eq!(status(&policy, Method::GET, query, &[("cookie", "gregor-console-1=")]), 401, "{query}");
+        let basic = |credentials: &str| format!("Basic {}", STANDARD.encode(credentials));
+        for wrong in [String::new(), basic("gregor:"), basic("gregor:secre"), basic("gregor:secrets")] {
+            assert_eq!(status(&policy, Method::GET, "login", &[("authorization", &wrong)]), 401, "{wrong}");
         }
-        assert_eq!(status(&policy, Method::GET, "?token=secret", &[]), 303);
-        assert_eq!(status(&policy, Method::GET, "", &cookie), 200);
-        assert_eq!(status(&policy, Method::POST, "", &cookie), 403);
+        let right = basic("gregor:secret");
+        let right = [("authorization", right.as_str())];
+        assert_eq!(status(&policy, Method::GET, "login", &right), 303);
+        assert_eq!(status(&policy, Method::GET, "", &right), 200);
+        assert_eq!(status(&policy, Method::POST, "", &right), 403);
     }
 }
