@@ -122,7 +122,7 @@ pub fn scan_record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHe
     found
 }
 
-/// Returns whether a name is a result of [`name_of_value`], and not an id.
+/// Returns whether a name is one that gregor has derived from the value of a record, and not an id.
 pub fn is_made_up(name: &str) -> bool {
     name.starts_with('\'')
 }

@@ -14,6 +14,8 @@ public final class StreamsRelay {
         config.put("application.id", "service");
         config.put("bootstrap.servers", System.getenv("KAFKA_BOOTSTRAP_SERVERS"));
         config.put("processing.guarantee", args[args.length - 1]);
+        // The default of at_least_once would read aborted input, which hides its duplicates from the search.
+        config.put("isolation.level", "read_committed");
         var builder = new StreamsBuilder();
         builder.stream("in", Consumed.with(Serdes.String(), Serdes.String()))
                 .mapValues(value -> "done " + value)
