@@ -9,7 +9,13 @@ pub(crate) struct PrincipalMapping(Vec<Rule>);
 #[derive(Debug)]
 enum Rule {
     Default,
-    Replace { pattern: Regex, replacement: String, case: Option<char> },
+    Replace { pattern: Regex, replacement: Vec<ReplacementPart>, case: Option<char> },
+}
+
+#[derive(Debug)]
+enum ReplacementPart {
+    Literal(char),
+    Group(usize),
 }
 
 impl PrincipalMapping {
@@ -23,13 +29,13 @@ impl PrincipalMapping {
             let found = found.ok_or_else(|| format!("has '{rest}': write DEFAULT or RULE:pattern/replacement/[LU]"))?;
             rules.push(match found.get(1).map(|pattern| pattern.as_str()) {
                 None => Rule::Default,
-                Some(pattern) => Rule::Replace {
-                    pattern: Regex::new(&format!("^(?:{})$", from_java(pattern))).map_err(|_| {
+                Some(pattern) => {
+                    let pattern = Regex::new(&format!("^(?:{})$", from_java(pattern))).map_err(|_| {
                         format!("has '{pattern}': write a regular expression without look-around or backreferences")
-                    })?,
-                    replacement: found[2].to_owned(),
-                    case: found.get(3).and_then(|case| case.as_str().chars().next()),
-                },
+                    })?;
+                    let replacement = parse_replacement(&found[2], &pattern)?;
+                    Rule::Replace { pattern, replacement, case: found.get(3).and_then(|it| it.as_str().chars().next()) }
+                }
             });
             rest = &rest[found[0].len()..];
         }
@@ -41,16 +47,10 @@ impl PrincipalMapping {
         self.0.iter().find_map(|rule| {
             let Rule::Replace { pattern, replacement, case } = rule else { return Some(subject.to_owned()) };
             let (groups, mut name) = (pattern.captures(subject)?, String::new());
-            let mut characters = replacement.chars().peekable();
-            while let Some(character) = characters.next() {
-                let group = characters.peek().and_then(|next| next.to_digit(10)).map(|group| group as usize);
-                match (character, group.filter(|group| *group < groups.len())) {
-                    ('$', Some(group)) => {
-                        characters.next();
-                        name.push_str(groups.get(group).map_or("", |found| found.as_str()));
-                    }
-                    ('\\', _) => name.extend(characters.next()),
-                    _ => name.push(character),
+            for part in replacement {
+                match part {
+                    ReplacementPart::Literal(symbol) => name.push(*symbol),
+                    ReplacementPart::Group(at) => name.push_str(groups.get(*at).map_or("", |found| found.as_str())),
                 }
             }
             Some(match case {
@@ -60,6 +60,36 @@ impl PrincipalMapping {
             })
         })
     }
+}
+
+/// Parses a replacement as Java's `Matcher.appendReplacement` does: `${name}` is a named group, and `$` takes as many
+/// digits as still number a group. Kafka makes a literal of a number that is no group (`escapeLiteralBackReferences`).
+fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>, String> {
+    let (mut parts, mut symbols) = (Vec::new(), text.chars().peekable());
+    while let Some(symbol) = symbols.next() {
+        if symbol == '$' && symbols.next_if_eq(&'{').is_some() {
+            let name: String = symbols.by_ref().take_while(|symbol| *symbol != '}').collect();
+            let group = pattern.capture_names().position(|known| known == Some(name.as_str()));
+            let missing = || format!("has '${{{name}}}', but no such group: write (?<{name}>...) in the pattern");
+            parts.push(ReplacementPart::Group(group.ok_or_else(missing)?));
+            continue;
+        }
+        let mut group = None;
+        while symbol == '$'
+            && let Some(digit) = symbols.peek().and_then(|next| next.to_digit(10))
+            && let longer = group.unwrap_or(0) * 10 + digit as usize
+            && longer < pattern.captures_len()
+        {
+            group = Some(longer);
+            symbols.next();
+        }
+        parts.extend(match (group, symbol) {
+            (Some(group), _) => Some(ReplacementPart::Group(group)),
+            (None, '\\') => symbols.next().map(ReplacementPart::Literal),
+            (None, _) => Some(ReplacementPart::Literal(symbol)),
+        });
+    }
+    Ok(parts)
 }
 
 /// Translates the predefined classes of a Java pattern. They match only ASCII, and a hyphen after one is a literal, as
@@ -120,6 +150,15 @@ mod tests {
         let mapping = PrincipalMapping::parse(r"RULE:CN=([\w-.]+)\s\d-\D/$1/").unwrap();
         assert_eq!(mapping.apply("CN=app-1.example 2-x").as_deref(), Some("app-1.example"));
         assert_eq!((mapping.apply("CN=a,b 2-x"), mapping.apply("CN=zoë 2-x")), (None, None));
+    }
+
+    #[test]
+    fn replacement_refers_to_groups_as_in_java() {
+        let name = |rule: &str| PrincipalMapping::parse(rule).unwrap().apply("CN=abcdefghij").unwrap();
+        assert_eq!(name("RULE:CN=(?<user>.*)/${user}@x/"), "abcdefghij@x");
+        assert_eq!(name("RULE:CN=(.)(.)(.)(.)(.)(.)(.)(.)(.)(.)/$10$11/"), "ja1");
+        assert_eq!(name(r"RULE:CN=(.).*/$1$2\$1/"), "a$2$1");
+        assert!(PrincipalMapping::parse("RULE:CN=(.*)/${user}/").unwrap_err().contains("(?<user>...)"));
     }
 
     #[test]
