@@ -51,7 +51,7 @@ pub use groups::{
 pub use leaders::LeaderResults;
 pub use log_dirs::LogDirDescription;
 pub use quotas::{ClientQuota, QuotaMatch};
-pub use reassignment::ElectionType;
+pub use reassignment::{ElectionType, Reassignment};
 pub use scram::{ScramCredentialChange, ScramCredentialInfo};
 pub use transactions::{ProducerDescription, TransactionDescription, TransactionFilter, TransactionListing};
 
@@ -268,6 +268,17 @@ impl Admin {
         let response = self.call(&request, time::now() + self.timeout).await?;
         ClientError::check(response.error_code, response.error_message.as_deref())?;
         Ok(ClusterDescription::from_wire(&response))
+    }
+
+    /// Lists the registered brokers, sorted by id. They include the fenced ones if the cluster supports KIP-1073.
+    ///
+    /// # Errors
+    /// When no broker responds, or the broker returns an error.
+    pub async fn list_brokers(&self) -> Result<Vec<BrokerDescription>, ClientError> {
+        let request = |version: i16| DescribeClusterRequest::default().with_include_fenced_brokers(version >= 2);
+        let response = self.call_with(Destination::AnyBroker, request, time::now() + self.timeout).await?;
+        ClientError::check(response.error_code, response.error_message.as_deref())?;
+        Ok(ClusterDescription::from_wire(&response).brokers)
     }
 
     /// Describes all configuration keys of the resources, with their synonyms. The request for a broker resource goes

@@ -9,10 +9,10 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
-from processes import run
+from processes import LocalCluster, run
 
 pytestmark = pytest.mark.drain
-#: A throttle under which a partition of `fill` takes many minutes.
+#: A throttle under which a partition of `fill` takes most of a minute: one fetch for each window of the quota.
 CRAWL = ["--throttle", "1KB", "--execute"]
 
 
@@ -198,3 +198,45 @@ def test_drain_replaces_dead_broker_that_reassignments_wait_for(cluster, operato
     assert "lonely-0 has no leader" in operator.error("drain", 4, "--throttle", "none", "--execute")
     assert [key for key, partition in operator.partitions().items() if 4 in partition.replicas] == [("lonely", 0)]
     assert operator.throttles(["orders"], [1, 2, 3]) == {}
+
+
+def test_cancel_keeps_replication_factor_after_drain_replaced_reassignment(cluster, operator):
+    operator.create("orders", [[1]] * 2)
+    operator.fill("orders", 2)
+    with operator.start("drain", 1, *CRAWL) as drain:
+        drain.kill()
+    with operator.start("drain", 1, 3, *CRAWL) as drain:
+        drain.kill()
+    assert len(operator.json("cancel")["cancelled"]) == 2
+    assert [(it["broker"], it["replicas"]) for it in operator.json("rebalance")["brokers"]] == [(1, 2), (2, 0), (3, 0)]
+
+
+def test_rate_left_on_dead_broker_does_not_throttle_next_run(cluster, operator):
+    operator.create("orders", [[1, 3]])
+    operator.fill("orders", 1)
+    with operator.start("drain", 3, *CRAWL) as drain:
+        drain.kill()
+    cluster.control("stop", 3)
+    operator.json("cancel")
+    cluster.control("heal")
+    assert operator.throttles(["orders"], [3])
+    result = subprocess.run(operator.command("drain", 3, "--execute"), capture_output=True, text=True, timeout=120)
+    assert result.returncode == 0 and "keeping the throttle" not in result.stderr, result
+    assert operator.throttles(["orders"], [1, 2, 3]) == {}
+
+
+def test_dead_broker_is_not_reported_empty_when_acls_hide_topic(gregor, work, port):
+    cluster = LocalCluster(gregor, work / "cluster", port)
+    cluster.control("start", "-n", 3, "--base-port", port, "--sasl", "plain")
+
+    def run_with(file, *arguments):
+        [credentials] = cluster.directory.glob(f"**/{file}.properties")
+        command = [gregor, *arguments, "-b", cluster.addresses[0], "--command-config", credentials]
+        return subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=120)
+
+    assert run_with("client", "topic", "create", "hidden", "-p", 3, "-r", 2).returncode == 0
+    assert run_with("client", "acl", "add", "alice", "all", "cluster").returncode == 0
+    cluster.control("stop", 3)
+    for arguments in ["drain", 3, "--execute"], ["unregister", 3]:
+        result = run_with("alice", "broker", *arguments)
+        assert result.returncode == 1 and "may have a replica of hidden-" in result.stderr, result

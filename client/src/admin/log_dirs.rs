@@ -3,12 +3,14 @@
 use super::Admin;
 use crate::PartitionName;
 use crate::error::ClientError;
+use crate::wire::indexes_by_topic;
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, topic_name};
 use runtime::time;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +33,29 @@ impl Admin {
         let response = self.call_broker(broker, &request, time::now() + self.timeout).await?;
         let error = ClientError::from_code(response.error_code, None);
         error.map_or_else(|| Ok(response.results.iter().map(parse_directory).collect()), Err)
+    }
+
+    /// Returns the size in bytes of a broker's logs: of all, or only of those of some partitions.
+    ///
+    /// # Errors
+    /// When the broker does not respond, or rejects the request.
+    pub async fn log_sizes(
+        &self,
+        broker: BrokerId,
+        only: Option<&[PartitionName]>,
+    ) -> Result<BTreeMap<PartitionName, u64>, ClientError> {
+        let topic = |name, indexes| DescribableLogDirTopic::default().with_topic(name).with_partitions(indexes);
+        let request = DescribeLogDirsRequest::default().with_topics(only.map(|only| indexes_by_topic(only, topic)));
+        let response = self.call_broker(broker, &request, time::now() + self.timeout).await?;
+        ClientError::check(response.error_code, None)?;
+        let mut sizes = BTreeMap::new();
+        for topic in response.results.iter().flat_map(|directory| &directory.topics) {
+            for log in topic.partitions.iter().filter(|log| !log.is_future_key) {
+                let tp = PartitionName::new(topic.name.as_str(), PartitionIndex(log.partition_index));
+                sizes.insert(tp, u64::try_from(log.partition_size).unwrap_or_default());
+            }
+        }
+        Ok(sizes)
     }
 
     /// Starts to move a broker's replica to its log directory at `path`. The move continues in the background.

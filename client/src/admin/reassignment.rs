@@ -1,13 +1,16 @@
 //! Partition reassignment, leader election and broker unregistration.
 
-use super::{Admin, AdminResults};
+use super::{Admin, AdminResults, call::Destination};
 use crate::PartitionName;
 use crate::error::ClientError;
 use crate::wire::{by_topic, indexes_by_topic};
-use protocol::ids::BrokerId;
+use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::elect_leaders_request::TopicPartitions;
-use protocol::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest, UnregisterBrokerRequest};
+use protocol::messages::{
+    AlterPartitionReassignmentsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
+    UnregisterBrokerRequest, WireBrokerId,
+};
 use runtime::time;
 use std::collections::BTreeMap;
 
@@ -18,6 +21,22 @@ pub enum ElectionType {
     Preferred,
     /// Elects any live replica if the partition has no leader. Committed records may be lost.
     Unclean,
+}
+
+/// A partition reassignment in progress.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reassignment {
+    /// The replicas that had the partition before.
+    pub sources: Vec<BrokerId>,
+    /// The replicas afterwards, preferred leader first.
+    pub target: Vec<BrokerId>,
+}
+
+impl Reassignment {
+    /// Returns the brokers that copy the partition.
+    pub fn adding(&self) -> impl Iterator<Item = BrokerId> {
+        self.target.iter().copied().filter(|id| !self.sources.contains(id))
+    }
 }
 
 impl Admin {
@@ -78,6 +97,26 @@ impl Admin {
         &self,
         targets: &BTreeMap<PartitionName, Option<Vec<BrokerId>>>,
     ) -> Result<AdminResults<()>, ClientError> {
+        self.reassign(targets, true).await
+    }
+
+    /// Reassigns partitions as [`Self::alter_partition_reassignments`] does, except that the controller rejects a
+    /// change of the replication factor if it supports KIP-860.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn move_replicas(
+        &self,
+        targets: &BTreeMap<PartitionName, Option<Vec<BrokerId>>>,
+    ) -> Result<AdminResults<()>, ClientError> {
+        self.reassign(targets, false).await
+    }
+
+    async fn reassign(
+        &self,
+        targets: &BTreeMap<PartitionName, Option<Vec<BrokerId>>>,
+        may_change_factor: bool,
+    ) -> Result<AdminResults<()>, ClientError> {
         let deadline = time::now() + self.timeout;
         let partitions = targets.iter().map(|(name, replicas)| {
             let replicas = replicas.as_ref().map(|replicas| replicas.iter().map(|id| (*id).into()).collect());
@@ -88,8 +127,10 @@ impl Admin {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_topics(topics)
             .with_timeout_ms(self.attempt_timeout_ms());
-        let response = self.call(&request, deadline).await?;
-        ClientError::check(response.error_code, None)?;
+        let request =
+            |version: i16| request.clone().with_allow_replication_factor_change(may_change_factor || version == 0);
+        let response = self.call_with(Destination::AnyBroker, request, deadline).await?;
+        ClientError::check(response.error_code, response.error_message.as_deref())?;
         let mut results = AdminResults::new();
         for topic in &response.responses {
             for result in &topic.partitions {
@@ -98,5 +139,29 @@ impl Admin {
             }
         }
         Ok(results)
+    }
+
+    /// Returns the reassignments in progress (ListPartitionReassignments, KIP-455). The active controller answers, so
+    /// they are never out of date.
+    ///
+    /// # Errors
+    /// When the controller returns an error, or no broker responds.
+    pub async fn list_partition_reassignments(&self) -> Result<BTreeMap<PartitionName, Reassignment>, ClientError> {
+        let request =
+            ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(self.attempt_timeout_ms());
+        let response = self.call(&request, time::now() + self.timeout).await?;
+        ClientError::check(response.error_code, response.error_message.as_deref())?;
+        let mut running = BTreeMap::new();
+        for topic in &response.topics {
+            for partition in &topic.partitions {
+                let without = |excluded: &[WireBrokerId]| -> Vec<BrokerId> {
+                    partition.replicas.iter().filter(|id| !excluded.contains(id)).map(|id| BrokerId(id.0)).collect()
+                };
+                let (sources, target) = (without(&partition.adding_replicas), without(&partition.removing_replicas));
+                let tp = PartitionName::new(topic.name.as_str(), PartitionIndex(partition.partition_index));
+                running.insert(tp, Reassignment { sources, target });
+            }
+        }
+        Ok(running)
     }
 }

@@ -3,10 +3,10 @@
 //!
 //! A [`survey`] of the cluster yields a [`plan`], which the [`mover`] carries out under a [`throttle`].
 
-mod calls;
 mod mover;
 mod plan;
 mod report;
+mod retry;
 mod survey;
 mod throttle;
 
@@ -16,12 +16,12 @@ use crate::{
     output::{self, CliError, OutputFormat, count},
     session::{Dependency, Session},
 };
-use calls::retry;
 use clap::Subcommand;
 use client::{BrokerId, ErrorCode};
 use mover::ReplicaMover;
 use plan::PlanScope;
 use report::PlacementReport;
+use retry::retry;
 use runtime::task::{self, block_on_real};
 use serde_json::json;
 use std::{collections::BTreeSet, num::NonZeroUsize, process::ExitCode};
@@ -117,9 +117,8 @@ impl Command {
             Self::Rebalance(options) => (PlacementGoal { drained: BTreeSet::new(), scope: PlanScope::All }, options),
             Self::Cancel => return session.watch(Dependency::Controller, cancel(session, survey, format)).await,
             Self::Unregister { brokers } => {
-                return session
-                    .watch(Dependency::Controller, unregister(session, survey, known(brokers)?, format))
-                    .await;
+                let brokers = brokers.into_iter().map(BrokerId).collect();
+                return session.watch(Dependency::Controller, unregister(session, survey, brokers, format)).await;
             }
         };
         options.pursue(&goal, session, survey, format).await
@@ -212,7 +211,8 @@ async fn cancel(session: &Session, survey: &PlacementSurvey, format: OutputForma
     output::report_failures(failures)
 }
 
-/// Unregisters the brokers, unless one of them runs or has replicas.
+/// Unregisters the brokers, unless one of them runs or has replicas. The controller decides whether they exist, because
+/// Kafka before 4.0 does not list a broker that is stopped.
 async fn unregister(
     session: &Session,
     survey: &PlacementSurvey,
@@ -228,11 +228,13 @@ async fn unregister(
         if survey.is_live(id) {
             return Err(CliError::new(format!("broker {id} is running: stop it first")));
         }
+        survey.check_nothing_hidden(id)?;
     }
     let mut outcomes = Vec::new();
     for id in brokers {
         outcomes.push(match session.admin.unregister_broker(id).await {
             Ok(()) => Ok((format!("unregistered broker {id}"), json!({ "broker": id.0 }))),
+            Err(error) if error.code() == Some(ErrorCode::BrokerIdNotRegistered) => Err(survey.no_such_broker(id)),
             Err(error) => Err(CliError::new(format!("broker {id}: {error}"))),
         });
     }

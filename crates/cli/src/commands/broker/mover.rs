@@ -4,10 +4,10 @@
 //! distinguish that run's reassignments from those of other tools: it waits for all, and throttles all.
 
 use super::{
-    calls::{self, Reassignment, Reassignments, retry},
     plan::PartitionMove,
     report::{brokers_named, format_bytes},
-    survey::{self, PlacementGoal, PlacementSurvey},
+    retry::retry,
+    survey::{self, PlacementGoal, PlacementSurvey, Reassignments},
     throttle::ReplicationThrottle,
 };
 use crate::{
@@ -15,7 +15,10 @@ use crate::{
     output::{CliError, count},
     session::{Session, WaitNotice},
 };
-use client::{BrokerId, ClientError, ErrorCode, PartitionName, admin::ElectionType};
+use client::{
+    BrokerId, ClientError, ErrorCode, PartitionName,
+    admin::{Admin, ElectionType, Reassignment},
+};
 use runtime::time;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,6 +28,8 @@ use tracing::Level;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The time that a broker has to report its progress.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of partitions in one request to the controller.
 const BATCH_MAX: usize = 500;
 /// The maximum number of plans in one run. A further plan covers the topics that were created or changed meanwhile.
@@ -105,12 +110,7 @@ impl<'a> ReplicaMover<'a> {
             let cause = self.obstacle.as_deref().unwrap_or("the topics keep changing, so run the command again");
             return Err(format!("{} did not move: {cause}", count(remaining, "partition")));
         }
-        match self.goal.drained.iter().find_map(|id| Some((id, survey.unknown_log(*id)?))) {
-            Some((id, tp)) => Err(format!(
-                "broker {id} still has a log of {tp}, which the metadata omits: check that you may describe all topics"
-            )),
-            None => Ok(()),
-        }
+        self.goal.drained.iter().try_for_each(|id| survey.check_nothing_hidden(*id)).map_err(|error| error.message)
     }
 
     /// Returns when each move is complete or left out, and no reassignment is in progress.
@@ -124,8 +124,7 @@ impl<'a> ReplicaMover<'a> {
         }
         loop {
             let step = async || {
-                let brokers = calls::brokers(session).await?.into_iter();
-                let live: BTreeSet<BrokerId> = brokers.filter(|(_, broker)| broker.is_live).map(|(id, _)| id).collect();
+                let live = survey::live_brokers(session).await?;
                 for id in &live - &limited {
                     self.throttle.limit(session, id).await?;
                     limited.insert(id);
@@ -160,11 +159,11 @@ impl<'a> ReplicaMover<'a> {
         pending: &mut Vec<PartitionMove>,
         live: &BTreeSet<BrokerId>,
     ) -> Result<Reassignments, ClientError> {
-        let mut running = calls::reassignments(self.session).await?;
+        let mut running = self.session.admin.list_partition_reassignments().await?;
         let selected = select(pending, &running, &(live - &self.goal.drained), &self.goal.drained, self.concurrency);
         let topics: BTreeSet<String> = selected.iter().map(|change| change.tp.topic.to_string()).collect();
         let described = survey::describe(self.session, &Vec::from_iter(topics)).await?;
-        let mut batch = Vec::new();
+        let (mut batch, mut cancelled) = (Vec::new(), BTreeMap::new());
         for change in selected.iter().copied() {
             let Some((topic_id, now)) = described.get(&change.tp) else { continue };
             let current = running.get(&change.tp);
@@ -177,6 +176,9 @@ impl<'a> ReplicaMover<'a> {
                 self.obstacle = Some(format!("{tp} has no leader; `gregor topic describe {}` shows why", tp.topic));
                 continue;
             }
+            if current.is_some_and(|current| must_cancel(current, &change.to, &now.isr)) {
+                cancelled.insert(change.tp.clone(), None);
+            }
             let sources = current.map_or(&change.from, |current| &current.sources).clone();
             running.insert(change.tp.clone(), Reassignment { sources, target: change.to.clone() });
             batch.push(change.clone());
@@ -184,16 +186,32 @@ impl<'a> ReplicaMover<'a> {
         let handled: BTreeSet<PartitionName> = selected.into_iter().map(|change| change.tp.clone()).collect();
         // The throttle precedes the reassignments in the metadata log, so no broker copies without it.
         self.throttle.cover(self.session, &running).await?;
+        if !cancelled.is_empty() {
+            // The move also replaces a reassignment that the controller refuses to cancel.
+            self.session.admin.alter_partition_reassignments(&cancelled).await?;
+        }
         if !batch.is_empty() {
-            let rejected = calls::reassign(self.session, &batch).await?;
-            if let Some((tp, error)) = rejected.first_key_value() {
-                self.obstacle = Some(format!("the controller rejected {tp}: {error}"));
+            let targets = batch.iter().map(|change| (change.tp.clone(), Some(change.to.clone()))).collect();
+            let mut outcomes = self.session.admin.move_replicas(&targets).await?;
+            for change in batch {
+                match outcomes.remove(&change.tp.to_string()).and_then(Result::err) {
+                    Some(error) => self.obstacle = Some(format!("the controller rejected {}: {error}", change.tp)),
+                    None => self.started.push(change),
+                }
             }
-            self.started.extend(batch.into_iter().filter(|change| !rejected.contains_key(&change.tp)));
         }
         pending.retain(|change| !handled.contains(&change.tp));
         Ok(running)
     }
+}
+
+/// Returns whether to cancel a reassignment before a move to `target` replaces it. Otherwise the controller counts a
+/// new replica that the move gives up as an old one, and cancelling the move raises the replication factor
+/// (`PartitionReassignmentReplicas`). A cancellation must neither shrink the ISR nor undo a change of that factor.
+fn must_cancel(current: &Reassignment, target: &[BrokerId], isr: &[BrokerId]) -> bool {
+    current.adding().any(|id| !target.contains(&id))
+        && !current.adding().any(|id| isr.contains(&id))
+        && current.sources.len() == current.target.len()
 }
 
 /// Returns the moves that can start now. A move waits for a reassignment of its partition, unless that leads to a
@@ -244,17 +262,18 @@ async fn bytes_left(
     running: &Reassignments,
     live: &BTreeSet<BrokerId>,
 ) -> u64 {
-    let mut copying: BTreeMap<BrokerId, Vec<&PartitionName>> = BTreeMap::new();
+    let mut copying: BTreeMap<BrokerId, Vec<PartitionName>> = BTreeMap::new();
     for (tp, reassignment) in running {
-        reassignment.adding().for_each(|id| copying.entry(id).or_default().push(tp));
+        reassignment.adding().for_each(|id| copying.entry(id).or_default().push(tp.clone()));
     }
     let mut left: u64 = pending.iter().map(|change| survey.bytes_to_copy(change)).sum();
+    let admin = Admin::new(session.cluster.clone(), PROGRESS_TIMEOUT);
     for (id, partitions) in copying {
         let mut copied = BTreeMap::new();
         if live.contains(&id) {
-            copied = calls::log_sizes(session, id, Some(partitions.as_slice())).await.unwrap_or_default();
+            copied = admin.log_sizes(id, Some(&partitions)).await.unwrap_or_default();
         }
-        for tp in partitions {
+        for tp in &partitions {
             left += survey.size(tp).saturating_sub(copied.get(tp).copied().unwrap_or_default());
         }
     }
@@ -310,5 +329,17 @@ mod tests {
     fn select_replaces_reassignment_only_if_it_leads_to_drained_broker() {
         let running = [change(0, [1, 2], [1, 3]), change(1, [1, 2], [1, 4])];
         assert_eq!(selected(&[change(0, [1, 3], [3, 1]), change(1, [1, 4], [1, 3])], &running), [1]);
+    }
+
+    #[test]
+    fn reassignment_is_cancelled_before_replacement_unless_that_loses_something() {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
+        let cancels = |current: &[i32], target: &[i32], isr: &[i32]| {
+            must_cancel(&Reassignment { sources: ids(&[1, 2]), target: ids(current) }, &ids(target), &ids(isr))
+        };
+        assert!(cancels(&[3, 4], &[3, 5], &[1, 2]));
+        assert!(!cancels(&[3, 4], &[3, 5], &[1, 3]), "broker 3 is in sync");
+        assert!(!cancels(&[3, 2], &[3, 5], &[1, 2]), "the move keeps the new replica");
+        assert!(!cancels(&[1, 2, 4], &[1, 2, 5], &[1, 2]), "the replication factor grows");
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The goals are, in this order: no replica on a drained broker; the replicas of each partition spread over the racks
 //! as evenly as possible; equal replica counts; equal counts of preferred leaders. A replica moves only for one of
-//! them. Sizes and traffic play no part, but the moves are drawn from all topics alike.
+//! them. Of equally cheap moves, the plan prefers those that even out their topic too. Sizes and traffic play no part.
 //!
 //! Counts are evened out along augmenting paths, as in a flow network: the fullest broker passes one replica to the
 //! emptiest that it can reach, if necessary through others. The permitted replica sets of a partition are the bases of
@@ -66,18 +66,19 @@ pub fn plan(
     let (ids, partitions) = (racks.keys().copied().collect::<Vec<_>>(), interleave(assignment));
     let positions = |replicas: &[BrokerId]| replicas.iter().map(|id| ids.binary_search(id).ok()).collect();
     let original: Vec<Vec<Option<usize>>> = partitions.iter().map(|(_, replicas)| positions(replicas)).collect();
+    let mut topics: Vec<&str> = assignment.keys().map(|tp| &*tp.topic).collect();
+    topics.dedup();
     let mut layout = Layout {
+        topics: partitions.iter().map(|(tp, _)| topics.partition_point(|topic| *topic < &*tp.topic)).collect(),
         racks: racks.values().map(|rack| racks.values().take_while(|other| *other != rack).count()).collect(),
         replicas: original.iter().map(|replicas| replicas.iter().flatten().copied().collect()).collect(),
         original,
         scope,
     };
     layout.place();
-    for unit in [Unit::Replica, Unit::Leader] {
-        let mut balancer = Balancer::new(&mut layout, unit);
-        balancer.level(FREE);
-        balancer.level(PAID);
-    }
+    Balancer::new(&mut layout, Unit::Replica).run();
+    layout.choose_leaders();
+    Balancer::new(&mut layout, Unit::Leader).run();
     let changes = partitions.into_iter().zip(layout.replicas).filter_map(|((tp, from), to)| {
         let to: Vec<BrokerId> = to.into_iter().map(|broker| ids[broker]).collect();
         (to != *from).then(|| PartitionMove { tp: tp.clone(), from: from.clone(), to })
@@ -111,8 +112,10 @@ const FREE: usize = 0;
 /// The price of passing on one that would otherwise stay.
 const PAID: usize = 1;
 
-/// An assignment under construction. Brokers, racks and partitions are positions.
+/// An assignment under construction. Brokers, racks, topics and partitions are positions.
 struct Layout {
+    /// The topic of each partition.
+    topics: Vec<usize>,
     /// The rack of each broker.
     racks: Vec<usize>,
     /// The replicas before the plan, with `None` for a drained broker.
@@ -124,14 +127,17 @@ struct Layout {
 impl Layout {
     /// Replaces the replicas on drained brokers and, if the scope permits, those that crowd a rack.
     fn place(&mut self) {
-        let mut loads = vec![0usize; self.racks.len()];
-        self.replicas.iter().flatten().for_each(|broker| loads[*broker] += 1);
+        let mut loads = Loads::new(self);
+        for (topic, replicas) in self.topics.iter().zip(&self.replicas) {
+            replicas.iter().for_each(|broker| loads.adjust(*topic, *broker, true));
+        }
         for partition in 0..self.replicas.len() {
+            let topic = self.topics[partition];
             for position in 0..self.original[partition].len() {
                 if self.original[partition][position].is_none() {
                     let broker = self.best_addition(partition, &loads).expect("there are enough brokers");
                     self.replicas[partition].insert(position, broker);
-                    loads[broker] += 1;
+                    loads.adjust(topic, broker, true);
                 }
             }
             while self.scope == PlanScope::All
@@ -140,22 +146,40 @@ impl Layout {
                 && self.in_rack_of(partition, to) + 1 < self.in_rack_of(partition, from)
             {
                 self.pass(Unit::Replica, partition, from, to);
-                loads[from] -= 1;
-                loads[to] += 1;
+                loads.adjust(topic, from, false);
+                loads.adjust(topic, to, true);
             }
         }
     }
 
-    fn best_addition(&self, partition: usize, loads: &[usize]) -> Option<usize> {
-        let others = (0..self.racks.len()).filter(|broker| !self.replicas[partition].contains(broker));
-        others.min_by_key(|broker| (self.in_rack_of(partition, *broker), loads[*broker]))
+    /// Gives each partition that moves anyway the preferred leader that leads the fewest of its topic.
+    fn choose_leaders(&mut self) {
+        let stays = |partition: &usize| {
+            self.replicas[*partition].iter().all(|broker| self.original[*partition].contains(&Some(*broker)))
+        };
+        let (staying, moving): (Vec<usize>, Vec<usize>) = (0..self.replicas.len()).partition(stays);
+        let mut loads = Loads::new(self);
+        for partition in staying {
+            self.holders(Unit::Leader, partition).iter().for_each(|it| loads.adjust(self.topics[partition], *it, true));
+        }
+        for partition in moving {
+            let (topic, replicas) = (self.topics[partition], &self.replicas[partition]);
+            let leader = replicas.iter().copied().min_by_key(|broker| loads.by_topic[topic][*broker]);
+            let leader = leader.expect("a partition that moves has a replica");
+            self.pass(Unit::Leader, partition, replicas[0], leader);
+            loads.adjust(topic, leader, true);
+        }
     }
 
-    fn best_removal(&self, partition: usize, loads: &[usize]) -> Option<usize> {
-        self.replicas[partition]
-            .iter()
-            .copied()
-            .max_by_key(|broker| (self.in_rack_of(partition, *broker), loads[*broker]))
+    fn best_addition(&self, partition: usize, loads: &Loads) -> Option<usize> {
+        let others = (0..self.racks.len()).filter(|broker| !self.replicas[partition].contains(broker));
+        let of_topic = &loads.by_topic[self.topics[partition]];
+        others.min_by_key(|broker| (self.in_rack_of(partition, *broker), of_topic[*broker], loads.totals[*broker]))
+    }
+
+    fn best_removal(&self, partition: usize, loads: &Loads) -> Option<usize> {
+        let replicas = self.replicas[partition].iter().copied();
+        replicas.max_by_key(|broker| (self.in_rack_of(partition, *broker), loads.totals[*broker]))
     }
 
     /// Counts the partition's replicas in the rack of `broker`.
@@ -204,21 +228,53 @@ impl Layout {
     }
 }
 
+/// The number of units on each broker.
+struct Loads {
+    totals: Vec<usize>,
+    by_topic: Vec<Vec<usize>>,
+}
+
+impl Loads {
+    fn new(layout: &Layout) -> Self {
+        let (totals, topics) = (vec![0; layout.racks.len()], layout.topics.iter().max().map_or(0, |last| last + 1));
+        Self { by_topic: vec![totals.clone(); topics], totals }
+    }
+
+    fn adjust(&mut self, topic: usize, broker: usize, adds: bool) {
+        adjust(&mut self.totals[broker], adds);
+        adjust(&mut self.by_topic[topic][broker], adds);
+    }
+}
+
+fn adjust(count: &mut usize, adds: bool) {
+    *count = if adds { *count + 1 } else { *count - 1 };
+}
+
+/// The search for the partitions that one broker passes to another.
+#[derive(Clone)]
+struct Search {
+    /// Where the last search ended. The next one continues there.
+    cursor: usize,
+    /// How many more units of the partition's topic the first broker must have. This at least halves when no partition
+    /// is left that meets it, so few searches go through all partitions.
+    surplus_min: usize,
+}
+
 /// What one broker can pass on at one price.
 #[derive(Clone)]
 struct Offers {
     partitions: BTreeSet<usize>,
     /// For each other broker, how many of the partitions it can take.
     counts: Vec<usize>,
-    /// For each other broker, where the last search for such a partition ended. The next one continues there.
-    cursors: Vec<usize>,
+    /// For each other broker, the search for such a partition.
+    searches: Vec<Search>,
 }
 
 /// Evens out the number of replicas or leaders.
 struct Balancer<'a> {
     layout: &'a mut Layout,
     unit: Unit,
-    loads: Vec<usize>,
+    loads: Loads,
     /// By broker and price.
     offers: Vec<[Offers; 2]>,
 }
@@ -226,17 +282,18 @@ struct Balancer<'a> {
 impl<'a> Balancer<'a> {
     fn new(layout: &'a mut Layout, unit: Unit) -> Self {
         let (brokers, partitions) = (layout.racks.len(), layout.replicas.len());
-        let none = Offers { partitions: BTreeSet::new(), counts: vec![0; brokers], cursors: vec![0; brokers] };
-        let mut balancer = Self { layout, unit, loads: vec![0; brokers], offers: vec![[none.clone(), none]; brokers] };
+        let searches = vec![Search { cursor: 0, surplus_min: usize::MAX }; brokers];
+        let none = Offers { partitions: BTreeSet::new(), counts: vec![0; brokers], searches };
+        let mut balancer =
+            Self { loads: Loads::new(layout), layout, unit, offers: vec![[none.clone(), none]; brokers] };
         (0..partitions).for_each(|partition| balancer.account(partition, true));
         balancer
     }
 
     /// Adds a partition to the loads and the offers, or removes it.
     fn account(&mut self, partition: usize, adds: bool) {
-        let adjust = |count: &mut usize| *count = if adds { *count + 1 } else { *count - 1 };
         for &holder in self.layout.holders(self.unit, partition) {
-            adjust(&mut self.loads[holder]);
+            self.loads.adjust(self.layout.topics[partition], holder, adds);
             let Some(price) = self.layout.price(self.unit, partition, holder) else { continue };
             let offers = &mut self.offers[holder][price];
             if adds {
@@ -246,19 +303,25 @@ impl<'a> Balancer<'a> {
             }
             for (to, count) in offers.counts.iter_mut().enumerate() {
                 if self.layout.can_pass(self.unit, partition, holder, to) {
-                    adjust(count);
+                    adjust(count, adds);
                 }
             }
         }
     }
 
+    /// Evens out the totals, first without moving anything that would otherwise stay.
+    fn run(mut self) {
+        self.level(FREE);
+        self.level(PAID);
+    }
+
     /// Passes units on, each for at most `price_max`, until no broker can reach one that has at least two fewer.
     fn level(&mut self, price_max: usize) {
-        let mut open: Vec<usize> = (0..self.loads.len()).collect();
-        while let Some(fullest) = open.iter().copied().max_by_key(|broker| self.loads[*broker]) {
+        let mut open: Vec<usize> = (0..self.loads.totals.len()).collect();
+        while let Some(fullest) = open.iter().copied().max_by_key(|broker| self.loads.totals[*broker]) {
             let reached = self.reach(fullest, &open, price_max);
-            let mut at = (0..reached.len()).min_by_key(|at| self.loads[reached[*at].0]).unwrap_or_default();
-            if self.loads[reached[at].0] + 1 >= self.loads[fullest] {
+            let mut at = (0..reached.len()).min_by_key(|at| self.loads.totals[reached[*at].0]).unwrap_or_default();
+            if self.loads.totals[reached[at].0] + 1 >= self.loads.totals[fullest] {
                 // These brokers can pass nothing to the others, and are too full to take anything from them.
                 open.retain(|broker| reached.iter().all(|(other, _)| other != broker));
                 continue;
@@ -285,14 +348,23 @@ impl<'a> Balancer<'a> {
         reached
     }
 
-    /// Passes one unit between two brokers, at the lowest price.
+    /// Passes one unit between two brokers, at the lowest price, and of one of the topics that are most uneven there.
     fn pass_one(&mut self, from: usize, to: usize) {
         let offers = self.offers[from].iter_mut().find(|offers| offers.counts[to] > 0).expect("the step is possible");
-        let cursor = offers.cursors[to];
-        let mut candidates = offers.partitions.range(cursor..).chain(offers.partitions.range(..cursor)).copied();
-        let partition = candidates.find(|partition| self.layout.can_pass(self.unit, *partition, from, to));
-        let partition = partition.expect("the count is positive");
-        offers.cursors[to] = partition;
+        let search = &mut offers.searches[to];
+        let surplus = |partition: &usize| {
+            let loads = &self.loads.by_topic[self.layout.topics[*partition]];
+            loads[from].saturating_sub(loads[to])
+        };
+        let all = offers.partitions.range(search.cursor..).chain(offers.partitions.range(..search.cursor)).copied();
+        let candidates = all.filter(|partition| self.layout.can_pass(self.unit, *partition, from, to));
+        let found = candidates.clone().find(|partition| surplus(partition) >= search.surplus_min);
+        let partition = found.unwrap_or_else(|| {
+            let best = candidates.max_by_key(surplus).expect("the count is positive");
+            search.surplus_min = surplus(&best).checked_ilog2().map_or(0, |exponent| 1 << exponent);
+            best
+        });
+        search.cursor = partition;
         self.account(partition, false);
         self.layout.pass(self.unit, partition, from, to);
         self.account(partition, true);

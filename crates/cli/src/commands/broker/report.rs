@@ -72,6 +72,7 @@ impl PlacementReport<'_> {
         });
         let warnings = [
             ("already being reassigned, and counted as complete", survey.running.keys().collect::<Vec<_>>()),
+            ("left out, because you may not describe the topic", survey.hidden_partitions().into_iter().collect()),
             (
                 "left in fewer racks than before",
                 self.moves.iter().filter(|it| racks(&it.to) < racks(&it.from)).map(|it| &it.tp).collect(),

@@ -1,16 +1,25 @@
 //! The brokers, replicas and reassignments of a cluster at one time, from which `gregor broker` plans.
 
-use super::{
-    calls::{self, Reassignments, RegisteredBroker},
-    plan::{self, PartitionMove, PlanScope, ReplicaAssignment},
-};
+use super::plan::{self, PartitionMove, PlanScope, ReplicaAssignment};
 use crate::{
     output::{CliError, comma_list, count},
     session::Session,
 };
-use client::{BrokerId, ClientError, ErrorCode, PartitionName, TopicId, admin::PartitionDescription};
+use client::{
+    BrokerId, ClientError, ErrorCode, PartitionName, TopicId,
+    admin::{Admin, BrokerDescription, PartitionDescription, Reassignment},
+};
 use futures_util::future::try_join_all;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The time that a broker has to list its logs. It is short, so that a survey starts again when a broker has failed.
+const LOG_SIZES_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The reassignments in progress.
+pub type Reassignments = BTreeMap<PartitionName, Reassignment>;
 
 /// Partitions, each with the id of its topic.
 pub type DescribedPartitions = BTreeMap<PartitionName, (TopicId, PartitionDescription)>;
@@ -26,7 +35,7 @@ pub struct PlacementGoal {
 /// The placement of all replicas, including those of internal topics.
 pub struct PlacementSurvey {
     /// The brokers, live or fenced.
-    pub brokers: BTreeMap<BrokerId, RegisteredBroker>,
+    pub brokers: BTreeMap<BrokerId, BrokerDescription>,
     /// The partitions as one of the brokers describes them.
     pub partitions: DescribedPartitions,
     /// The reassignments that were in progress during the survey.
@@ -35,6 +44,11 @@ pub struct PlacementSurvey {
     pub assignment: ReplicaAssignment,
     /// The size of each log on each live broker.
     logs: BTreeMap<BrokerId, BTreeMap<PartitionName, u64>>,
+}
+
+/// Returns the brokers that are registered and not fenced.
+pub async fn live_brokers(session: &Session) -> Result<BTreeSet<BrokerId>, ClientError> {
+    Ok(session.admin.describe_cluster().await?.brokers.iter().map(|broker| broker.broker_id).collect())
 }
 
 /// Describes the partitions of those of the topics that still exist.
@@ -59,16 +73,18 @@ pub async fn describe(session: &Session, topics: &[String]) -> Result<DescribedP
 impl PlacementSurvey {
     /// Asks the controller and every live broker.
     pub async fn take(session: &Session) -> Result<Self, ClientError> {
-        let brokers = calls::brokers(session).await?;
-        let live = brokers.iter().filter(|(_, broker)| broker.is_live).map(|(id, _)| *id);
-        let sizes = live.map(|id| async move { calls::log_sizes(session, id, None).await.map(|sizes| (id, sizes)) });
+        let brokers = session.admin.list_brokers().await?.into_iter();
+        let brokers: BTreeMap<_, _> = brokers.map(|broker| (broker.broker_id, broker)).collect();
+        let live = brokers.values().filter(|broker| !broker.is_fenced).map(|broker| broker.broker_id);
+        let admin = &Admin::new(session.cluster.clone(), LOG_SIZES_TIMEOUT);
+        let sizes = live.map(|id| async move { admin.log_sizes(id, None).await.map(|sizes| (id, sizes)) });
         let logs = try_join_all(sizes).await?.into_iter().collect();
         // A partition that is being reassigned is described with its old and its new replicas. The two lists also
         // cover a reassignment that starts or ends in between.
-        let mut running = calls::reassignments(session).await?;
+        let mut running = session.admin.list_partition_reassignments().await?;
         let topics: Vec<String> = session.admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
         let partitions = describe(session, &topics).await?;
-        running.extend(calls::reassignments(session).await?);
+        running.extend(session.admin.list_partition_reassignments().await?);
         let assignment = partitions.iter().map(|(tp, (_, described))| {
             (tp.clone(), running.get(tp).map_or(&described.replicas, |reassignment| &reassignment.target).clone())
         });
@@ -78,7 +94,7 @@ impl PlacementSurvey {
 
     /// Returns whether the broker is registered and not fenced.
     pub fn is_live(&self, id: BrokerId) -> bool {
-        self.brokers.get(&id).is_some_and(|broker| broker.is_live)
+        self.brokers.get(&id).is_some_and(|broker| !broker.is_fenced)
     }
 
     /// Returns the size in bytes of the leader's log, or 0 without a leader.
@@ -97,9 +113,19 @@ impl PlacementSurvey {
         self.partitions.values().filter(|(_, described)| described.replicas.contains(&id)).count()
     }
 
-    /// Returns a log of the broker whose partition is not described. Metadata omits the topics that ACLs hide.
-    pub fn unknown_log(&self, id: BrokerId) -> Option<&PartitionName> {
-        self.logs.get(&id)?.keys().find(|tp| !self.partitions.contains_key(*tp))
+    /// Returns the partitions that have a log on a live broker but are not described. Metadata omits the topics that
+    /// ACLs hide.
+    pub fn hidden_partitions(&self) -> BTreeSet<&PartitionName> {
+        self.logs.values().flat_map(BTreeMap::keys).filter(|tp| !self.partitions.contains_key(*tp)).collect()
+    }
+
+    /// Checks that the broker has no replica of a hidden partition. A broker that is down may have one of each.
+    pub fn check_nothing_hidden(&self, id: BrokerId) -> Result<(), CliError> {
+        let may_have = |tp: &&PartitionName| self.logs.get(&id).is_none_or(|logs| logs.contains_key(*tp));
+        let Some(tp) = self.hidden_partitions().into_iter().find(may_have) else { return Ok(()) };
+        Err(CliError::new(format!(
+            "broker {id} may have a replica of {tp}, which the metadata omits: check that you may describe all topics"
+        )))
     }
 
     /// Checks that a broker is registered or has replicas.
@@ -107,8 +133,13 @@ impl PlacementSurvey {
         if self.brokers.contains_key(&id) || self.replicas_on(id) > 0 {
             return Ok(());
         }
+        Err(self.no_such_broker(id))
+    }
+
+    /// Returns the error for an id that is not that of a broker.
+    pub fn no_such_broker(&self, id: BrokerId) -> CliError {
         let known: Vec<BrokerId> = self.brokers.keys().copied().collect();
-        Err(CliError::new(format!("there is no broker {id}: the brokers are {}", comma_list(&known))))
+        CliError::new(format!("there is no broker {id}: the brokers are {}", comma_list(&known)))
     }
 
     /// Plans the moves that remain after the reassignments in progress.
@@ -125,7 +156,7 @@ impl PlacementSurvey {
                 ids.join(" ")
             )));
         }
-        let remaining = self.brokers.iter().filter(|(id, broker)| broker.is_live && !goal.drained.contains(*id));
+        let remaining = self.brokers.iter().filter(|(id, broker)| !broker.is_fenced && !goal.drained.contains(*id));
         let racks = remaining.map(|(id, broker)| (*id, broker.rack.clone())).collect();
         Ok(plan::plan(&racks, &self.assignment, goal.scope)?)
     }

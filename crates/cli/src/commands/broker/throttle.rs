@@ -4,10 +4,7 @@
 //! The command writes its numbers with a leading zero, which brokers ignore. Thus a later run, also on another host,
 //! recognizes the settings that a killed run has left, and no run changes or removes a setting of the user.
 
-use super::{
-    calls::{self, Reassignments},
-    survey::PlacementSurvey,
-};
+use super::survey::{self, PlacementSurvey, Reassignments};
 use crate::{logging::announce, session::Session};
 use client::{
     BrokerId, ClientError, ErrorCode,
@@ -65,7 +62,8 @@ pub struct ReplicationThrottle {
 }
 
 impl ReplicationThrottle {
-    /// Finds the settings of an earlier run. Its rate applies unless `requested` replaces it.
+    /// Finds the settings of an earlier run. If that run has left work, its rate applies unless `requested` replaces
+    /// it. A rate alone is what a finished run could not remove from a broker that was down.
     pub async fn find(
         session: &Session,
         survey: &PlacementSurvey,
@@ -89,7 +87,8 @@ impl ReplicationThrottle {
                 }
             }
         }
-        found.rate = requested.map_or(found.rate, |requested| requested.0);
+        let is_interrupted = !found.topics.is_empty() || !survey.running.is_empty();
+        found.rate = requested.map_or(found.rate.filter(|_| is_interrupted), |requested| requested.0);
         Ok(found)
     }
 
@@ -143,10 +142,9 @@ impl ReplicationThrottle {
     /// replica of this command.
     pub async fn remove(&mut self, session: &Session) -> Result<(), ClientError> {
         self.cover(session, &Reassignments::new()).await?;
-        let brokers = calls::brokers(session).await?;
+        let live = survey::live_brokers(session).await?;
         for id in self.rates.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>() {
-            let is_live = brokers.get(&id).is_some_and(|broker| broker.is_live);
-            if !is_live || self.remove_rates(session, id).await.is_err() {
+            if !live.contains(&id) || self.remove_rates(session, id).await.is_err() {
                 let message = format!("cannot remove the throttle rate of broker {id}: the next run removes it");
                 announce(tracing::Level::WARN, &message);
             }
@@ -156,7 +154,7 @@ impl ReplicationThrottle {
 
     /// Removes the settings that no reassignment in progress needs, and returns the number of those reassignments.
     pub async fn release(&mut self, session: &Session) -> Result<usize, ClientError> {
-        let running = calls::reassignments(session).await?;
+        let running = session.admin.list_partition_reassignments().await?;
         if running.is_empty() {
             self.remove(session).await?;
         } else {

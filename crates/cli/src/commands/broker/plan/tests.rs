@@ -176,6 +176,22 @@ fn rebalance_gives_new_broker_its_share_of_each_topic() {
     }
 }
 
+/// Returns the largest difference between two brokers in the first `first` replicas of one topic.
+fn worst_topic_spread(racks: &Racks, assignment: &ReplicaAssignment, first: usize) -> usize {
+    let all: Vec<_> = assignment.clone().into_iter().collect();
+    let topics = all.chunk_by(|one, other| one.0.topic == other.0.topic);
+    topics.map(|topic| spread(&counts(racks, &topic.iter().cloned().collect(), first))).max().unwrap()
+}
+
+#[test]
+fn rebalance_evens_out_each_topic_without_further_copies() {
+    let before = (0..40).flat_map(|topic| striped(&format!("t{topic}"), [2, 3, 6, 50][topic % 4], 3, 3)).collect();
+    let racks = racks(&[0; 5]);
+    let (after, copies) = apply(&racks, &before, PlanScope::All);
+    assert_eq!((worst_topic_spread(&racks, &after, usize::MAX), copies), (1, 610 * 3 * 2 / 5));
+    assert!(worst_topic_spread(&racks, &after, 1) <= 2);
+}
+
 #[test]
 fn rebalance_of_50_000_partitions_copies_only_share_of_new_brokers() {
     let before: ReplicaAssignment = (0..100).flat_map(|topic| striped(&format!("t{topic}"), 500, 3, 3)).collect();

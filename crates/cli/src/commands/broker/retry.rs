@@ -1,0 +1,26 @@
+//! Repeats a whole step of `gregor broker`, so that it decides again from the state that an outage has left.
+
+use crate::session::WaitNotice;
+use client::ClientError;
+use runtime::time;
+use std::time::Duration;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Repeats a step until it succeeds, and meanwhile says what fails.
+///
+/// # Errors
+/// An error that is not retriable, or the last one when `limit` has passed.
+pub async fn retry<T>(
+    limit: Duration,
+    mut step: impl AsyncFnMut() -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    let (started_at, mut notice) = (time::now(), WaitNotice::default());
+    loop {
+        match Box::pin(step()).await {
+            Err(error) if error.is_retriable() && started_at.elapsed() < limit => notice.show(error.to_string()),
+            result => return result,
+        }
+        time::sleep(RETRY_PAUSE).await;
+    }
+}
