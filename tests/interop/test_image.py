@@ -7,6 +7,7 @@ container is a copy of that directory, with its own namespaces for mounts, proce
 import itertools
 import json
 import re
+import secrets
 import shutil
 import signal
 import subprocess
@@ -102,7 +103,8 @@ class Container:
         run("cp", "-a", "--link", image.root, self.root)
         host = service.get("hostname", "kafka")
         (self.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n::1 localhost\n127.0.0.2 {host}\n")
-        volumes = {path: directory / f"anonymous-{index}" for index, path in enumerate(image.volumes)}
+        volumes = {path: directory / "volumes" / secrets.token_hex(32) for path in image.volumes}
+        (directory / "volumes").mkdir()
         volumes |= {path: work / name for name, path in (entry.split(":") for entry in service.get("volumes", []))}
         for path, volume in volumes.items():
             # As in Docker, a new volume is a copy of the image's directory, or else belongs to root.
@@ -112,7 +114,7 @@ class Container:
         variables = {**image.environment, **service.get("environment", {}), "INTEROP_WORK": work}
         self.enter = ["chroot", f"--userspec={image.user}", self.root, "/bin/env", "-i"]
         self.enter += [f"{name}={value}" for name, value in variables.items()]
-        mounts = [word for path, volume in volumes.items() for word in (volume, path)]
+        mounts = [word for path, volume in sorted(volumes.items()) for word in (volume, path)]
         command = ["unshare", "--mount", "--net", "--uts", "--pid", "--kill-child", "sh", "-ec", START, "sh", host]
         command += [self.root, *mounts, "--", *self.enter, *service.get("command", image.command)]
         with self.log.open("w") as log:
@@ -223,6 +225,63 @@ def test_image_names_directory_that_is_lost_or_not_writable(start):
     denied = start({"environment": environment | {"KAFKA_LOG_DIRS": "/data"}, "volumes": ["foreign:/data"]})
     assert denied.process.wait(60) == 1
     assert re.search(r"Permission denied .*/data/meta.properties.*the user 1000", denied.log.read_text())
+
+
+def test_image_warns_when_data_is_on_anonymous_volume(start):
+    """The volume that the image declares hides this part of the user's."""
+    start({"volumes": ["data:/var/lib/kafka"]}).wait_for_log("/var/lib/kafka/data is not on a volume")
+
+
+def test_image_prefers_its_volume_to_one_for_all_of_tmp(start, work):
+    start({"volumes": ["scratch:/tmp", "data:/var/lib/kafka/data"]}).wait_for_log("Kafka Server started")
+    assert [path.parent for path in work.glob("[ds]*/**/meta.properties")] == [work / "data"]
+
+
+def static_configs(container):
+    container.wait_for_log("Kafka Server started")
+    return container.shell("kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 0")
+
+
+def test_image_has_cluster_id_and_client_authentication_of_bitnami(start):
+    environment = dict(SERVICES["bitnami"]["environment"])
+    cluster_id = environment.pop("KAFKA_KRAFT_CLUSTER_ID")
+    # The second container finds the id in the directory.
+    for variables, mode in ({"KAFKA_CLUSTER_ID": cluster_id}, "required"), ({"KAFKA_TLS_CLIENT_AUTH": "none"}, "none"):
+        container = start({"environment": environment | variables, "volumes": ["data:/bitnami"]})
+        assert f" ssl.client.auth={mode} " in static_configs(container)
+        assert container.shell("kafka-cluster cluster-id -b localhost:9092") == f"Cluster ID: {cluster_id}\n"
+        container.stop()
+
+
+def test_image_reads_file_of_bitnami_and_escapes_in_variables(start, work):
+    (work / "config").mkdir()
+    (work / "config/server.properties").write_text(
+        "process.roles=broker,controller\nnode.id=0\ncontroller.listener.names=CONTROLLER\n"
+        "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\nnum.partitions=7\n"
+    )
+    rules = {"KAFKA_SSL_PRINCIPAL_MAPPING_RULES": "RULE:CN=(\\\\w+)/$1/,\\\n  DEFAULT"}
+    described = static_configs(start({"environment": rules, "volumes": ["config:/bitnami/kafka/config"]}))
+    assert " num.partitions=7 " in described and r" ssl.principal.mapping.rules=RULE:CN=(\w+)/$1/,DEFAULT " in described
+
+
+def test_tools_expand_config_providers_and_see_super_users(image, start):
+    variables = {
+        "USERS": "User:ANONYMOUS;User:root",
+        "KAFKA_SUPER_USERS": "${env:USERS}",
+        "KAFKA_AUTHORIZER_CLASS_NAME": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    }
+    container = start({"environment": SERVICES["providers"]["environment"] | variables})
+    wait_until_healthy(container, image)
+    assert "super.users" in container.shell("gregor acl explain root read topic:orders -b kafka:9092")
+    properties = (
+        "config.providers=env\nsecurity.protocol=${env:PROTOCOL}\n"
+        "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n"
+    )
+    container.shell("cat >/tmp/client.properties", input=properties)
+    for tool in "gregor topic list", "kafka-topics --list", "kafka-console-producer --topic t":
+        server = "-b" if tool.startswith("gregor") else "--bootstrap-server"
+        command = f"PROTOCOL=PLAINTEXT {tool} {server} kafka:9092 --command-config /tmp/client.properties 2>&1"
+        assert "WARNING" not in container.shell(command, input="")
 
 
 def test_image_never_reveals_what_config_provider_has_read(image, start):

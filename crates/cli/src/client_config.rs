@@ -1,12 +1,23 @@
 //! The properties of a Kafka client, as in the file of `--command-config`: TLS, SASL, the client id and the timeout.
 
-use crate::{environment, output::CliError};
+use crate::{config_providers, environment, output::CliError, properties};
 use client::cluster::ClusterOptions;
 use metadata::config::{keys::ConfigScope, values::lookup_key};
 use security::{ClientSecurity, JAAS_FILE, SecuritySettings};
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 pub use supervisor::FILE_VARIABLE;
+
+/// Returns the properties in a file, if there is one, and then `overrides`. As Kafka's clients do, it expands the
+/// placeholders of config providers.
+///
+/// # Errors
+/// The file cannot be read, or a placeholder has no value.
+pub fn read(file: Option<&Path>, overrides: &[(String, String)]) -> Result<Vec<(String, String)>, CliError> {
+    let mut pairs = file.map(properties::read).transpose()?.unwrap_or_default();
+    pairs.extend_from_slice(overrides);
+    config_providers::expand_client(&pairs).map_err(CliError::new)
+}
 
 /// Returns the options of a client with these properties, of which a later one overrides an earlier one. Keys that are
 /// not [`is_connection_key`] are left to the caller.

@@ -1,5 +1,6 @@
-//! Config providers (KIP-421): placeholders such as `${env:PASSWORD}` in a node's static configuration, which Kafka's
-//! environment, file and directory providers fill in (`AbstractConfig.resolveConfigVariables`, `ConfigTransformer`).
+//! Config providers (KIP-421): placeholders such as `${env:PASSWORD}` in a node's static configuration or a client's
+//! properties, which Kafka's environment, file and directory providers fill in
+//! (`AbstractConfig.resolveConfigVariables`, `ConfigTransformer`).
 //!
 //! Only the start of a process expands them. Kafka also expands dynamic configs, so that a client can make a broker read
 //! its files. Kafka leaves a placeholder without a value as it is, so that it becomes the password; here it is an error.
@@ -20,6 +21,23 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// `${provider:[path:]key}` (`ConfigTransformer.DEFAULT_PATTERN`).
 const PLACEHOLDER: &str = r"\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}";
 
+/// Returns a client's properties with their placeholders replaced, and without the settings of the providers.
+///
+/// # Errors
+/// A placeholder has no value, and no later pair overrides its key.
+pub fn expand_client(pairs: &[(String, String)]) -> Result<Vec<(String, String)>, String> {
+    let providers = ConfigProviders::new(pairs.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    let mut expanded = Vec::new();
+    for (key, value) in pairs {
+        let is_for_provider = key.strip_prefix(PROVIDERS).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+        if !is_for_provider && !providers.is_overridden_placeholder(key, value) {
+            let provided = providers.expand(key, value)?;
+            expanded.push((key.clone(), provided.map_or_else(|| value.clone(), |(value, _)| value)));
+        }
+    }
+    Ok(expanded)
+}
+
 /// The providers that a configuration declares.
 pub struct ConfigProviders<'a> {
     /// All keys of the configuration, with their values as written.
@@ -37,6 +55,11 @@ impl<'a> ConfigProviders<'a> {
     /// Returns whether a value has a placeholder.
     pub fn has_placeholder(&self, value: &str) -> bool {
         self.placeholder.is_match(value)
+    }
+
+    /// Returns whether a value has a placeholder that need not have a value, because a later value overrides it.
+    pub fn is_overridden_placeholder(&self, name: &str, value: &str) -> bool {
+        self.has_placeholder(value) && self.written.get(name) != Some(&value)
     }
 
     /// Returns the value of the key `name` with its placeholders replaced, or `None` if it has none. What a provider
@@ -167,6 +190,21 @@ mod tests {
             assert!(error.starts_with("super.users has ${") && error.contains(reason), "{error}");
         }
         assert_eq!(expand("ssl.key.password", "a${b:c}", &[]), Ok(None));
+    }
+
+    #[test]
+    fn client_properties_are_expanded_unless_overridden() {
+        let pairs = |pairs: &[(&str, &str)]| -> Vec<(String, String)> {
+            pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+        };
+        let written = pairs(&[
+            ("client.id", "${env:GREGOR_NO_SUCH_VARIABLE}"),
+            ("client.id", "${env:PATH}"),
+            (PROVIDERS, "env"),
+            ("config.providers.env.class", "org.apache.kafka.common.config.provider.EnvVarConfigProvider"),
+        ]);
+        let expected = vec![("client.id".to_owned(), std::env::var("PATH").unwrap())];
+        assert_eq!(expand_client(&written), Ok(expected));
     }
 
     #[test]

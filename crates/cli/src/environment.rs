@@ -2,14 +2,20 @@
 //!
 //! This module does not read the environment: the caller passes in the variables.
 
-use metadata::config::keys::{self, ConfigScope};
+use metadata::config::{
+    file,
+    keys::{self, ConfigScope},
+};
 
 /// The prefix of the variables that set properties.
 const PREFIX: &str = "KAFKA_";
 /// The prefix of the variables that set properties in Bitnami's image.
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+/// Bitnami's variable for `ssl.client.auth`.
+const BITNAMI_CLIENT_AUTH: &str = "KAFKA_TLS_CLIENT_AUTH";
 /// The variables of the images and the JVM that have the prefix but do not set a property.
 const NON_PROPERTY_VARIABLES: &[&str] = &[
+    "KAFKA_CLUSTER_ID",
     "KAFKA_ENABLE_KRAFT",
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
@@ -55,6 +61,9 @@ pub fn property(variable: &str) -> Option<String> {
     if NON_PROPERTY_VARIABLES.contains(&variable) {
         return None;
     }
+    if variable == BITNAMI_CLIENT_AUTH {
+        return Some("ssl.client.auth".to_owned());
+    }
     let name = variable.strip_prefix(BITNAMI_PREFIX).or_else(|| variable.strip_prefix(PREFIX))?;
     let key = name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
     // Bitnami's `kafka_configure_from_environment_variables` makes these exceptions for the names of listeners.
@@ -63,6 +72,23 @@ pub fn property(variable: &str) -> Option<String> {
     } else {
         key
     })
+}
+
+/// Returns the property's value for the text of a variable. The images write that text into a properties file, so it
+/// has the escapes and line continuations of one. Unlike there, any other line break remains part of the value.
+///
+/// # Errors
+/// A Unicode escape is invalid.
+pub fn value(text: &str) -> Result<String, String> {
+    let mut line = "key=".to_owned();
+    for part in text.split_inclusive('\n') {
+        let is_continued = |part: &&str| (part.len() - part.trim_end_matches('\\').len()) % 2 == 1;
+        match part.strip_suffix('\n').filter(|part| !is_continued(part)) {
+            Some(part) => line.extend([part, "\\n"]),
+            None => line.push_str(part),
+        }
+    }
+    Ok(file::parse(&line)?.pop().unwrap_or_default().1)
 }
 
 /// Returns whether a variable sets a property in the way of Bitnami's image.
@@ -100,7 +126,9 @@ pub fn replacement(unused: &str) -> Option<String> {
         .find(|name| property(name).is_some_and(|key| keys::find(ConfigScope::Broker, &key).is_some()))
 }
 
-/// The default cluster ID if `CLUSTER_ID` is not set (the image's `configureDefaults`).
+/// The variables for the cluster ID, in descending order of precedence: that of Kafka's image, then Bitnami's.
+pub const CLUSTER_ID_VARIABLES: &[&str] = &["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
+/// The default cluster ID if none of them is set (the image's `configureDefaults`).
 pub const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 /// The configuration that applies if the user sets no Kafka property (the image's `server.properties`).
@@ -118,6 +146,9 @@ pub const SINGLE_REPLICA_DEFAULTS: &[(&str, &str)] = &[
     ("transaction.state.log.min.isr", "1"),
     ("transaction.state.log.replication.factor", "1"),
 ];
+
+/// The further defaults of Bitnami's image (`kafka-env.sh`). Kafka's own would admit a client without a certificate.
+pub const BITNAMI_DEFAULTS: &[(&str, &str)] = &[("ssl.client.auth", "required")];
 
 /// Returns the advertised listeners with every host replaced by `0.0.0.0`. A container binds to these if `listeners` is
 /// not set (the image's `configure`).
@@ -189,7 +220,20 @@ mod tests {
         assert_eq!(property("KAFKA_CFG_NODE_ID").as_deref(), Some("node.id"));
         let for_listener = property("KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH");
         assert_eq!(for_listener.as_deref(), Some("listener.name.sasl_ssl.ssl.client.auth"));
-        assert_eq!(property("KAFKA_KRAFT_CLUSTER_ID"), None);
+        assert_eq!(property("KAFKA_TLS_CLIENT_AUTH").as_deref(), Some("ssl.client.auth"));
+        assert!(CLUSTER_ID_VARIABLES.iter().all(|variable| property(variable).is_none()));
+    }
+
+    #[test]
+    fn value_has_escapes_of_properties_file_and_keeps_line_breaks() {
+        for (text, expected) in [
+            (r"RULE:CN=(\\w+)/$1/", r"RULE:CN=(\w+)/$1/"),
+            ("required \\\n  user=a;", "required user=a;"),
+            ("BEGIN\nkey\\nEND", "BEGIN\nkey\nEND"),
+            ("=a", "=a"),
+        ] {
+            assert_eq!(value(text).as_deref(), Ok(expected));
+        }
     }
 
     #[test]

@@ -152,7 +152,7 @@ impl ToolClientConfig {
     /// Reads `--bootstrap-server` and the file that `--command-config` names.
     fn new(options: &ToolOptions) -> Result<Self, CliError> {
         let mut config = Self::connection_only(options)?;
-        for (key, value) in read_properties(options, "--command-config")? {
+        for (key, value) in client_properties(options)? {
             config.set(&key, &value)?;
         }
         Ok(config)
@@ -164,7 +164,7 @@ impl ToolClientConfig {
         let servers = options.get("--bootstrap-server");
         let servers = servers.ok_or_else(|| CliError::new("--bootstrap-server must be specified"))?;
         let servers = properties::split_list(servers).map(String::from).collect();
-        let properties = all_properties(options, "--command-config", "--command-property")?;
+        let properties = client_properties(options)?;
         Ok(Self { cluster: client_config::cluster_options(servers, &properties)?, timeout: ADMIN_TIMEOUT })
     }
 
@@ -181,6 +181,12 @@ impl ToolClientConfig {
     fn admin(&self) -> Admin {
         Admin::new(Cluster::new(self.cluster.clone()), self.timeout)
     }
+}
+
+/// Returns the properties of `--command-config` and `--command-property`, with their placeholders expanded.
+fn client_properties(options: &ToolOptions) -> Result<Vec<(String, String)>, CliError> {
+    let overrides = options.pairs("--command-property").map(|(key, value)| (key.to_owned(), value.to_owned()));
+    client_config::read(options.get("--command-config").map(Path::new), &Vec::from_iter(overrides))
 }
 
 /// Returns the properties in the file that `option` names, or none if the option is absent.

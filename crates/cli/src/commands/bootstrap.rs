@@ -158,7 +158,7 @@ impl BootstrapArgs {
 
 /// Returns the `bootstrap.servers` of a client's properties, unless they are missing or empty.
 fn servers_in(file: Option<&Path>) -> Result<Option<String>, CliError> {
-    let properties = file.map(properties::read).transpose()?.unwrap_or_default();
+    let properties = client_config::read(file, &[])?;
     let last = properties.into_iter().rfind(|(key, _)| key == "bootstrap.servers");
     Ok(last.map(|(_, servers)| servers).filter(|servers| !servers.trim().is_empty()))
 }
@@ -186,7 +186,7 @@ fn parse_servers(text: &str, origin: AddressOrigin) -> Result<Vec<String>, CliEr
 }
 
 fn client_options(servers: Vec<String>, file: Option<&Path>) -> Result<ClusterOptions, CliError> {
-    let properties = file.map(properties::read).transpose()?.unwrap_or_default();
+    let properties = client_config::read(file, &[])?;
     let unused = properties.iter().filter(|(key, _)| !client_config::is_connection_key(key));
     unused.for_each(|(key, _)| client_config::warn_without_effect(key));
     client_config::cluster_options(servers, &properties)

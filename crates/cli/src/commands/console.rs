@@ -103,7 +103,7 @@ pub(super) async fn serve_development(
     file: Option<PathBuf>,
     stop: Shutdown,
 ) -> Result<String, CliError> {
-    let given = file.as_deref().map(properties::read).transpose()?.unwrap_or_default();
+    let given = crate::client_config::read(file.as_deref(), &[])?;
     let client = crate::client_config::cluster_options(vec![address.to_owned()], &given)?;
     let origin = AddressOrigin::CommandLine;
     let options = options(ClusterTarget { options: client, client_file: file, origin, local: None, wait: None });

@@ -6,7 +6,7 @@
 mod formatter;
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, all_properties,
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, all_properties, client_properties,
     options::{OptionSpec, ToolOptions},
 };
 use crate::{
@@ -136,7 +136,7 @@ impl ConsumerConfig {
                 .map(Duration::from_millis),
             formatter: formatter(options)?,
         };
-        for (key, value) in all_properties(options, "--command-config", "--command-property")? {
+        for (key, value) in client_properties(options)? {
             config.set(&key, &value)?;
         }
         if let Some(level) = options.get("--isolation-level") {

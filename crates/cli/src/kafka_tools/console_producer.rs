@@ -3,7 +3,7 @@
 mod line_reader;
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, all_properties, milliseconds,
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, all_properties, client_properties, milliseconds,
     options::{OptionError, OptionSpec, ToolOptions},
 };
 use crate::{deliveries::DeliveryReporter, output::CliError};
@@ -92,7 +92,7 @@ impl ProducerConfig {
         let mut client = ToolClientConfig::connection_only(options)?;
         client.cluster.allow_auto_topic_creation = true;
         let mut config = Self { client, producer: ProducerOptions::default() };
-        for (key, value) in all_properties(options, "--command-config", "--command-property")? {
+        for (key, value) in client_properties(options)? {
             config.set(&key, &value)?;
         }
         for (option, key) in PROPERTIES {

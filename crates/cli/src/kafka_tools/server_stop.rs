@@ -74,7 +74,7 @@ fn config_of(arguments: &[String]) -> Option<PathBuf> {
             return rest.next().map(PathBuf::from);
         }
         if argument == "--container" {
-            return Some(PathBuf::from(container::CONFIG_FILE));
+            return Some(container::config_file().map(PathBuf::from).unwrap_or_default());
         }
         if let Some(file) = argument.strip_prefix("--config=") {
             return Some(PathBuf::from(file));
@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(config("gregor --log info server -c a.properties").as_deref(), Some("a.properties"));
         assert_eq!(config("/opt/kafka-server-start.sh a.properties --override b=c").as_deref(), Some("a.properties"));
         assert_eq!(config("kafka-server-start.sh -daemon a.properties"), None);
-        assert_eq!(config("gregor server --container").as_deref(), Some(container::CONFIG_FILE));
+        assert!(config("gregor server --container").is_some());
         assert_eq!(config("gregor topic list"), None);
     }
 }

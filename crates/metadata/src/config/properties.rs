@@ -139,14 +139,15 @@ impl Properties {
     }
 
     /// Records that config providers have completed the value of a key. That hides any free text. It does not hide a
-    /// number, a boolean or one of a key's fixed choices, which clients must be able to parse.
+    /// number, a boolean or one of a key's fixed choices, which clients must be able to parse. Nor does it hide
+    /// `super.users`, without which a client cannot explain the authorizer's decisions.
     pub fn mark_provided(&mut self, name: &str, provided: ProvidedValue) {
         let key = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name));
         let is_free_text = key.is_none_or(|key| {
             matches!(key.kind, ConfigType::Text | ConfigType::List | ConfigType::Class | ConfigType::Password)
                 && key.check == ConfigValidator::Any
         });
-        if let Some(property) = self.values.get_mut(name).filter(|_| is_free_text) {
+        if let Some(property) = self.values.get_mut(name).filter(|_| is_free_text && name != "super.users") {
             property.provided = Some(provided);
         }
     }

@@ -12,25 +12,31 @@ use std::{
 };
 use tracing::Level;
 
-/// The path from which Kafka's container images read a properties file.
-pub const CONFIG_FILE: &str = "/mnt/shared/config/server.properties";
+/// The paths from which the images of Kafka and Bitnami read a properties file.
+const CONFIG_FILES: [&str; 2] = ["/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"];
 /// The volume that the image declares.
 const DATA_VOLUME: &str = "/var/lib/kafka/data";
 /// Where the images of Bitnami and Kafka keep their data by default, and so where their users mount a volume.
 const OTHER_DATA_DIRECTORIES: &[&str] = &["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
 const ADVERTISED: &str = "advertised.listeners";
 
+/// Returns the properties file that is mounted into the container, if any.
+pub fn config_file() -> Option<&'static Path> {
+    CONFIG_FILES.into_iter().map(Path::new).find(|file| file.exists())
+}
+
 /// Loads the configuration as Kafka's container images do. If neither the file nor a variable sets a Kafka key, the
 /// image's defaults apply.
 pub fn load(overrides: &[String]) -> Result<Properties, CliError> {
-    let mut properties = super::load(Some(Path::new(CONFIG_FILE)).filter(|file| file.is_file()), overrides)?;
+    let mut properties = super::load(config_file(), overrides)?;
     let set = || properties.iter().filter(|(_, property)| property.origin != PropertyOrigin::CommandLine);
     // Keys with the `gregor.` prefix, some of which the image itself sets, do not disable the defaults.
     let is_configured = set().any(|(key, _)| !key.starts_with("gregor."));
     let is_bitnami = set().any(|(_, property)| property.variable.as_deref().is_some_and(environment::is_bitnami));
     let node = environment::IMAGE_DEFAULTS.iter().filter(|_| !is_configured);
     let replicas = environment::SINGLE_REPLICA_DEFAULTS.iter().filter(|_| is_bitnami || !is_configured);
-    for (key, value) in node.chain(replicas) {
+    let bitnami = environment::BITNAMI_DEFAULTS.iter().filter(|_| is_bitnami);
+    for (key, value) in node.chain(replicas).chain(bitnami) {
         properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
     }
     if properties.get("log.dir").is_none() {
@@ -75,25 +81,42 @@ fn complete_listeners(properties: &mut Properties, host_name: &str) -> Result<()
 /// Returns the mount table, or nothing on a system that has no `/proc`.
 #[allow(clippy::disallowed_methods, reason = "a file of /proc has no length, and is not on a node's disk")]
 fn mounts() -> String {
-    String::from_utf8_lossy(&std::fs::read("/proc/self/mounts").unwrap_or_default()).into_owned()
+    String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").unwrap_or_default()).into_owned()
 }
 
-/// Returns whether a directory outlives the container: its file system is neither the root nor in memory.
-fn is_on_volume(directory: &Path, mounts: &str) -> bool {
+/// Returns the mount point of the volume that has a directory, if that volume outlasts the container.
+fn volume_of(directory: &Path, mounts: &str) -> Option<PathBuf> {
     let entries = mounts.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(1);
-        Some((PathBuf::from(fields.next()?.replace("\\040", " ")), fields.next()?))
+        let (mount, device) = line.split_once(" - ")?;
+        let mut fields = mount.split(' ').skip(3);
+        let (source, point) = (fields.next()?, PathBuf::from(fields.next()?.replace("\\040", " ")));
+        Some((point, device.starts_with("tmpfs ") || is_temporary_volume(source)))
     });
     let above = entries.filter(|(point, _)| directory.starts_with(point));
-    let innermost = above.max_by_key(|(point, _)| point.components().count());
-    innermost.is_some_and(|(point, file_system)| point != Path::new("/") && file_system != "tmpfs")
+    let (point, is_temporary) = above.max_by_key(|(point, _)| point.components().count())?;
+    (point != Path::new("/") && !is_temporary).then_some(point)
+}
+
+/// Returns whether a directory of the host is an `emptyDir` of Kubernetes, or an anonymous volume. An engine creates
+/// one of those, named by 64 random digits, if the user mounts nothing at the image's volume.
+fn is_temporary_volume(source: &str) -> bool {
+    let is_random = |name: &str| name.len() == 64 && name.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let mut names = source.split("/volumes/").skip(1).filter_map(|rest| rest.split('/').next());
+    names.any(|name| name == "kubernetes.io~empty-dir" || is_random(name))
 }
 
 /// Returns the value of `log.dirs` if it is not set: the directory that has data, or else one that the user mounted.
 fn default_directory(mounts: &str) -> &'static str {
-    let others = || OTHER_DATA_DIRECTORIES.iter().copied();
-    let formatted = others().chain([DATA_VOLUME]).find(|it| Path::new(it).join("meta.properties").exists());
-    formatted.or_else(|| others().find(|it| is_on_volume(Path::new(it), mounts))).unwrap_or(DATA_VOLUME)
+    let all = || OTHER_DATA_DIRECTORIES.iter().copied().chain([DATA_VOLUME]);
+    let formatted = all().find(|it| Path::new(it).join("meta.properties").exists());
+    formatted.or_else(|| mounted_directory(all(), mounts)).unwrap_or(DATA_VOLUME)
+}
+
+/// Returns the first directory that is on a volume. One for all of `/tmp` comes last, because a container with a
+/// read-only root has it for scratch files.
+fn mounted_directory<'a>(directories: impl Iterator<Item = &'a str>, mounts: &str) -> Option<&'a str> {
+    let mounted = directories.filter_map(|it| Some((it, volume_of(Path::new(it), mounts)?)));
+    mounted.min_by_key(|(_, point)| point == Path::new("/tmp")).map(|(directory, _)| directory)
 }
 
 /// Warns about a node that remote clients cannot reach, or whose data would be lost with the container.
@@ -106,20 +129,24 @@ pub fn warn(config: &NodeConfig) {
     let mounts = mounts();
     for directory in config.directories() {
         let real = directory.canonicalize().or_else(|_| std::path::absolute(&directory));
-        if !real.is_ok_and(|real| is_on_volume(&real, &mounts)) {
-            let message = "is not on a volume, so its data is lost with the container: mount a volume there";
+        if !real.is_ok_and(|real| volume_of(&real, &mounts).is_some()) {
+            let message = "is not on a volume that outlasts the container: mount a named volume at this path";
             announce(Level::WARN, &format!("{} {message}", directory.display()));
         }
     }
 }
 
-/// Formats the unformatted directories for `CLUSTER_ID`, Bitnami's variable, or the default id of Kafka's image.
+/// Formats the unformatted directories for the cluster id of a variable. Without one, it takes the id of a formatted
+/// directory (Bitnami's `kafka_kraft_storage_initialize`), or else the default of Kafka's image.
 pub async fn format(node: &Node) -> Result<(), CliError> {
-    let variable = |name: &str| std::env::var(name).ok().filter(|id| !id.is_empty());
-    let cluster_id = variable("CLUSTER_ID").or_else(|| variable("KAFKA_KRAFT_CLUSTER_ID"));
-    let Err(error) = node.format(cluster_id.as_deref().unwrap_or(environment::CLUSTER_ID), true, &[]).await else {
-        return Ok(());
+    let variable = |name: &&str| std::env::var(name).ok().filter(|id| !id.is_empty());
+    let given = environment::CLUSTER_ID_VARIABLES.iter().find_map(variable);
+    let format_for = async |cluster_id: &str| node.format(cluster_id, true, &[]).await;
+    let formatted = match format_for(given.as_deref().unwrap_or(environment::CLUSTER_ID)).await {
+        Err(NodeError::OtherCluster { found, .. }) if given.is_none() => format_for(&found).await,
+        formatted => formatted,
     };
+    let Err(error) = formatted else { return Ok(()) };
     let kind = match &error {
         NodeError::Io { source, .. } => Some(source.kind()),
         NodeError::Directory { source: storage::LogError::Io { source, .. }, .. } => Some(source.kind()),
@@ -145,12 +172,38 @@ pub fn announce_start(config: &NodeConfig) {
 mod tests {
     use super::*;
 
+    /// Returns a mount table with a root and these mounts, each with its source and its mount point.
+    fn mounts(entries: &[(&str, &str)]) -> String {
+        let line = |(source, point): &(&str, &str)| {
+            let file_system = if *source == "memory" { "tmpfs" } else { "ext4" };
+            format!("2 1 8:1 {source} {point} rw master:1 - {file_system} /dev/sda rw\n")
+        };
+        [("/", "/")].iter().chain(entries).map(line).collect()
+    }
+
     #[test]
-    fn directory_is_on_volume_unless_its_file_system_is_root_or_memory() {
-        let mounts =
-            "overlay / overlay rw 0 0\n/dev/sda /my\\040data ext4 rw 0 0\ntmpfs /my\\040data/ram tmpfs rw 0 0\n";
-        let directories = ["/my data", "/my data/logs", "/my data/ram/logs", "/my database", "/tmp/kafka-logs"];
-        assert_eq!(directories.map(|it| is_on_volume(Path::new(it), mounts)), [true, true, false, false, false]);
+    fn directory_is_on_volume_only_if_that_outlasts_container() {
+        let anonymous = format!("/var/lib/docker/volumes/{}/_data", "0f".repeat(32));
+        let mounts = mounts(&[
+            ("/var/lib/docker/volumes/named/_data", "/my\\040data"),
+            ("memory", "/my\\040data/ram"),
+            (anonymous.as_str(), "/my\\040data/anonymous"),
+            ("/var/lib/kubelet/pods/1/volumes/kubernetes.io~empty-dir/scratch", "/scratch"),
+        ]);
+        assert_eq!(volume_of(Path::new("/my data/logs"), &mounts), Some("/my data".into()));
+        for directory in ["/my data/ram/logs", "/my data/anonymous", "/scratch", "/my database", "/tmp/kafka-logs"] {
+            assert_eq!(volume_of(Path::new(directory), &mounts), None, "{directory}");
+        }
+    }
+
+    #[test]
+    fn volume_for_all_of_tmp_gets_data_only_if_there_is_no_other() {
+        let chosen = |entries: &[(&str, &str)]| {
+            mounted_directory(["/tmp/kafka-logs", DATA_VOLUME].into_iter(), &mounts(entries))
+        };
+        assert_eq!(chosen(&[("/a", "/tmp"), ("/b", DATA_VOLUME)]), Some(DATA_VOLUME));
+        assert_eq!(chosen(&[("/a", "/tmp/kafka-logs"), ("/b", DATA_VOLUME)]), Some("/tmp/kafka-logs"));
+        assert_eq!(chosen(&[("/a", "/tmp")]), Some("/tmp/kafka-logs"));
     }
 
     #[test]

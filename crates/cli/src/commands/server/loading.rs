@@ -41,12 +41,7 @@ pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<Properties, Cli
     }
     let providers = ConfigProviders::new(settings.iter().map(|it| (it.key.as_str(), it.value.as_str())));
     let mut properties = Properties::new();
-    for (at, setting) in settings.iter().enumerate() {
-        // The placeholder of a value that is overridden need not have a value.
-        if providers.has_placeholder(&setting.value) && settings[at + 1..].iter().any(|later| later.key == setting.key)
-        {
-            continue;
-        }
+    for setting in settings.iter().filter(|it| !providers.is_overridden_placeholder(&it.key, &it.value)) {
         setting.apply(&providers, &mut properties).map_err(|reason| match &setting.source {
             SettingSource::Line(file, _) => CliError::new(format!("{}: {reason}", file.display())),
             SettingSource::Variable(variable) => CliError::new(format!("environment variable {variable}: {reason}")),
@@ -93,8 +88,9 @@ fn from_environment<'a>() -> Result<Vec<Setting<'a>>, CliError> {
     variables.sort_by_key(|(name, _)| environment::is_bitnami(name));
     let mut settings = Vec::new();
     for (variable, value) in &variables {
-        let key = environment::property(variable).filter(|key| !key.is_empty());
-        settings.extend(key.map(|key| setting(&key, value, variable)));
+        let Some(key) = environment::property(variable).filter(|key| !key.is_empty()) else { continue };
+        let invalid = |reason| CliError::new(format!("environment variable {variable}: {reason}"));
+        settings.push(setting(&key, &environment::value(value).map_err(invalid)?, variable));
     }
     if let Some(path) = environment::jaas_file(&std::env::var("KAFKA_OPTS").unwrap_or_default()) {
         settings.push(setting(security::JAAS_FILE, path, "KAFKA_OPTS"));
