@@ -3,6 +3,7 @@
 SEEDS ?= 500
 FIRST_SEED ?=
 ONLY ?=
+ARGS ?=
 PREFIX ?= $(HOME)/.local
 CARGO ?= cargo
 GREGOR = target/debug/gregor
@@ -11,15 +12,19 @@ OPTIMISED = $(filter-out 0,$(RELEASE))
 SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
 # Every development target selects the same packages and features, so that all of them share one build.
 DEVELOPMENT = --workspace --features simulation
+# The benchmark program is a workspace of its own.
+BENCH_MANIFEST = --manifest-path tests/bench/Cargo.toml
+BENCH_BUILD = $(BENCH_MANIFEST) --target-dir target/bench --locked
+BENCH = $(CARGO) run $(BENCH_BUILD) --release --
 STATIC = $(shell uname -m)-unknown-linux-gnu
 
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster test check check-format check-lints \
 	check-production check-docs check-alerts deny scenarios sweep selftest auto-mutants interop upgrade-test deb \
-	book testkit sim-bench fmt fix bless verify clean
+	book testkit bench bench-partitions soak check-bench sim-bench fmt fix bless verify clean
 
 help: ## List these targets
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
 
 build: ## Build gregor with the simulator, at target/debug/gregor
 	$(CARGO) build $(DEVELOPMENT)
@@ -64,10 +69,11 @@ test: build ## Run all tests that need only Rust: unit, property, golden, tidy, 
 	$(GREGOR) sim run examples/ci/scenarios
 	$(GREGOR) sim sweep --seeds 10 --twice
 
-check: check-format check-production check-lints check-docs ## Check formatting, the production build, lints and docs
+check: check-format check-production check-lints check-docs check-bench ## Check formatting, the production build, lints and docs
 
 check-format:
 	$(CARGO) fmt --all --check
+	$(CARGO) fmt $(BENCH_MANIFEST) --check
 
 check-production:
 	$(CARGO) clippy --quiet -- -D warnings
@@ -77,6 +83,10 @@ check-lints:
 
 check-docs:
 	RUSTDOCFLAGS="-D warnings --cfg madsim" $(CARGO) doc --workspace --features auto-mutants --no-deps --quiet
+
+check-bench:
+	$(CARGO) clippy $(BENCH_BUILD) --all-targets --quiet -- -D warnings
+	$(CARGO) test $(BENCH_BUILD) --quiet
 
 check-alerts: ## Check the Prometheus alerting rules and run their tests; needs promtool
 	promtool check rules packaging/prometheus/alerts.yml
@@ -120,11 +130,21 @@ book: ## Build the documentation as a web site, in target/book/html; needs mdboo
 testkit: release ## Build the test libraries in target/testkit; ONLY='python java' selects languages
 	testkit/build target/gregor target/testkit $(ONLY)
 
+bench: release ## Compare gregor with a warm Apache Kafka, in target/bench/results; ARGS='--cases single-16c'
+	$(BENCH) compare $(ARGS)
+
+bench-partitions: release ## Measure idle CPU, memory, restart and failover by partitions; ARGS='--counts 100,1000'
+	$(BENCH) partitions $(ARGS)
+
+soak: release ## Look for lost records and leaks under transactions, churn and kills; ARGS='--minutes 45'
+	$(BENCH) soak $(ARGS)
+
 sim-bench: simulator ## Measure the simulator's speed and the cost of its checks
 	target/gregor-sim sim bench
 
 fmt: ## Format the code
 	$(CARGO) fmt --all
+	$(CARGO) fmt $(BENCH_MANIFEST)
 
 fix: ## Format the code and apply lint fixes
 	$(CARGO) clippy $(DEVELOPMENT) --all-targets --fix --allow-dirty --allow-staged --quiet

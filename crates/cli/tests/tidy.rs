@@ -13,6 +13,7 @@ use std::{
 /// The workspace crates that each crate may depend on. `cli` may depend on all of them.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("code-version", &[]),
+    ("bench", &[]),
     ("timeline", &[]),
     ("macros", &[]),
     ("instrumentation", &["macros"]),
@@ -84,7 +85,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("openraft-rt", &["runtime"]),
     ("openraft-rt-tokio", &["runtime"]),
     ("kafka-protocol", &["protocol"]),
-    ("clap", &["cli"]),
+    ("clap", &["cli", "bench"]),
     ("aws-lc-rs", &["security"]),
     ("rustls", &["runtime", "security"]),
 ];
@@ -170,7 +171,8 @@ fn root() -> PathBuf {
 
 /// Returns a crate's directory, from the root of the workspace.
 fn directory(name: &str) -> String {
-    if root().join("crates").join(name).exists() { format!("crates/{name}") } else { name.into() }
+    let mut nested = ["crates", "tests"].into_iter().map(|parent| format!("{parent}/{name}"));
+    nested.find(|path| root().join(path).exists()).unwrap_or_else(|| name.into())
 }
 
 fn crates() -> Vec<&'static str> {

@@ -1,0 +1,237 @@
+//! A cluster of child processes on this machine. gregor and Kafka get the same properties: each node is a broker and a
+//! controller. Dropping a cluster kills its nodes and deletes their data.
+
+use crate::{
+    admin::Admin,
+    target::{SetupArgs, Target},
+    usage, waiting,
+    wire::Connection,
+};
+use anyhow::{Context, Result, bail};
+use nix::{
+    sys::signal::{self, Signal},
+    unistd::Pid,
+};
+use std::{
+    fs::{self, File},
+    net::{SocketAddr, TcpListener},
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+    process::{Child, Stdio},
+    sync::{Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
+use tempfile::TempDir;
+
+/// The `node.id` of a node. The first is 1.
+pub type NodeId = i32;
+
+/// The longest wait. It must outlast the creation of 150,000 replicas on a slow disk.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(900);
+/// The interval between the lines that explain a long wait.
+const WAIT_NOTICE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The nodes of one target.
+pub struct Cluster {
+    pub target: Target,
+    // The nodes are dropped before their directory.
+    nodes: Vec<Node>,
+    directory: TempDir,
+}
+
+struct Node {
+    address: SocketAddr,
+    properties: PathBuf,
+    data: PathBuf,
+    log: PathBuf,
+    /// The process, unless it has been killed on purpose.
+    process: Mutex<Option<Child>>,
+}
+
+impl Node {
+    fn process(&self) -> MutexGuard<'_, Option<Child>> {
+        self.process.lock().expect("no thread panics with the lock")
+    }
+
+    fn kill(&self) -> Result<()> {
+        let Some(mut process) = self.process().take() else { return Ok(()) };
+        process.kill()?;
+        process.wait()?;
+        Ok(())
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.kill().unwrap_or_else(|error| eprintln!("gregor-bench: cannot kill a node: {error}"));
+    }
+}
+
+fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
+    let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
+    listeners.iter().map(|listener| Ok(listener.local_addr()?)).collect()
+}
+
+impl Cluster {
+    /// Starts a new cluster and waits for its brokers. `purpose` names its logs, and `settings` are lines of
+    /// properties.
+    pub fn start(setup: &SetupArgs, target: &Target, size: usize, purpose: &str, settings: &str) -> Result<Self> {
+        let logs = setup.output.join("logs");
+        fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
+        let directory = TempDir::with_prefix_in("data-", fs::canonicalize(&setup.output)?)?;
+        let addresses = free_addresses(2 * size)?;
+        let (brokers, controllers) = addresses.split_at(size);
+        let voters: Vec<String> = (1..).zip(controllers).map(|(id, address)| format!("{id}@{address}")).collect();
+        let mut nodes = Vec::new();
+        for (id, (address, controller)) in (1..).zip(brokers.iter().zip(controllers)) {
+            let node = Node {
+                address: *address,
+                properties: directory.path().join(format!("node-{id}.properties")),
+                data: directory.path().join(format!("node-{id}")),
+                log: logs.join(format!("{purpose}-{}-node-{id}.log", target.name)),
+                process: Mutex::default(),
+            };
+            let properties = [
+                "process.roles=broker,controller".to_owned(),
+                format!("node.id={id}"),
+                format!("listeners=PLAINTEXT://{address},CONTROLLER://{controller}"),
+                format!("advertised.listeners=PLAINTEXT://{address}"),
+                "controller.listener.names=CONTROLLER".to_owned(),
+                format!("controller.quorum.voters={}", voters.join(",")),
+                format!("log.dirs={}", node.data.display()),
+                format!("default.replication.factor={size}"),
+                format!("min.insync.replicas={}", size / 2 + 1),
+                "auto.create.topics.enable=false".to_owned(),
+                settings.to_owned(),
+                setup.overrides.join("\n"),
+            ];
+            fs::write(&node.properties, properties.join("\n"))?;
+            File::create(&node.log)?;
+            target.program.format(&node.properties)?;
+            nodes.push(node);
+        }
+        let cluster = Self { target: target.clone(), nodes, directory };
+        cluster.ids().try_for_each(|id| cluster.start_node(id))?;
+        cluster.ids().try_for_each(|node| Admin { cluster: &cluster, node }.wait_for_brokers())?;
+        Ok(cluster)
+    }
+
+    fn node(&self, id: NodeId) -> &Node {
+        &self.nodes[id as usize - 1]
+    }
+
+    /// Returns the number of nodes.
+    pub fn size(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// Returns the ids of the nodes.
+    pub fn ids(&self) -> RangeInclusive<NodeId> {
+        1..=self.size() as NodeId
+    }
+
+    /// Returns an admin client of the first node.
+    pub fn admin(&self) -> Admin<'_> {
+        Admin { cluster: self, node: 1 }
+    }
+
+    /// Returns the value of `bootstrap.servers`.
+    pub fn bootstrap_servers(&self) -> String {
+        self.nodes.iter().map(|node| node.address.to_string()).collect::<Vec<_>>().join(",")
+    }
+
+    /// Connects to a node. The id may come from a response, where -1 means that a partition has no leader.
+    pub fn connect(&self, id: NodeId) -> Result<Connection> {
+        if !self.ids().contains(&id) {
+            bail!("there is no node {id}");
+        }
+        Connection::open(self.node(id).address)
+    }
+
+    /// Returns the log directory of a node.
+    pub fn data_directory(&self, id: NodeId) -> &Path {
+        &self.node(id).data
+    }
+
+    /// Starts the process of a node, without waiting for it.
+    pub fn start_node(&self, id: NodeId) -> Result<()> {
+        let node = self.node(id);
+        let log = File::options().append(true).open(&node.log)?;
+        let mut command = self.target.program.server(&node.properties, node.address, &node.data)?;
+        *node.process() = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
+        Ok(())
+    }
+
+    /// Kills a node with SIGKILL. Fails if a node has exited by itself.
+    pub fn kill_node(&self, id: NodeId) -> Result<()> {
+        self.check_running()?;
+        self.node(id).kill()
+    }
+
+    /// Stops the process of a node with SIGSTOP for some time.
+    pub fn pause_node(&self, id: NodeId, duration: Duration) -> Result<()> {
+        self.check_running()?;
+        let pid = Pid::from_raw(self.pid(id).context("a node that is down cannot be paused")? as i32);
+        signal::kill(pid, Signal::SIGSTOP)?;
+        let slept = waiting::sleep(duration);
+        signal::kill(pid, Signal::SIGCONT)?;
+        slept
+    }
+
+    /// Returns the process id of a node, unless it has been killed.
+    pub fn pid(&self, id: NodeId) -> Option<u32> {
+        self.node(id).process().as_ref().map(Child::id)
+    }
+
+    fn pids(&self) -> impl Iterator<Item = u32> {
+        self.ids().filter_map(|id| self.pid(id))
+    }
+
+    /// Returns the CPU seconds of all running nodes together.
+    pub fn cpu_seconds(&self) -> Result<f64> {
+        Ok(self.pids().map(usage::cpu_time).sum::<Result<Duration>>()?.as_secs_f64())
+    }
+
+    /// Returns the memory of all running nodes together.
+    pub fn memory_bytes(&self) -> Result<u64> {
+        self.pids().map(usage::memory_bytes).sum()
+    }
+
+    /// Fails if a node has exited by itself, or if this program has been interrupted.
+    pub fn check_running(&self) -> Result<()> {
+        waiting::check_interrupted()?;
+        for node in &self.nodes {
+            if let Some(status) = node.process().as_mut().map(Child::try_wait).transpose()?.flatten() {
+                bail!("a node of {} ended with {status}: see {}", self.target.name, node.log.display());
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats an attempt until it succeeds, while the nodes run. A pause is 2 % of the time so far, and at least 5 ms.
+    pub fn wait_for<T>(&self, what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+        let started_at = Instant::now();
+        let mut next_notice = WAIT_NOTICE_INTERVAL;
+        loop {
+            let error = match attempt() {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            self.check_running()?;
+            let (name, waited) = (&self.target.name, started_at.elapsed());
+            if waited > WAIT_TIMEOUT {
+                return Err(error.context(format!("{name}: timed out waiting for {what}")));
+            }
+            if waited > next_notice {
+                waiting::progress(format!("{name}: waiting for {what}: {error:#}"));
+                next_notice = waited + WAIT_NOTICE_INTERVAL;
+            }
+            waiting::sleep((waited / 50).max(Duration::from_millis(5)))?;
+        }
+    }
+
+    /// Kills the nodes but keeps their data, and returns its directory.
+    pub fn keep_data(self) -> PathBuf {
+        self.directory.keep()
+    }
+}

@@ -1,0 +1,60 @@
+//! Benchmarks and a soak test for gregor, on real processes. `README.md` describes the method of each command.
+
+mod admin;
+mod batch;
+mod chart;
+mod cluster;
+mod compare;
+mod ideal;
+mod load;
+mod partitions;
+mod report;
+mod soak;
+mod statistics;
+mod target;
+mod usage;
+mod waiting;
+mod wire;
+
+use anyhow::{Context, Result};
+use clap::Parser;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use std::{net::SocketAddr, path::PathBuf, process::ExitCode};
+
+/// Benchmarks and a soak test for gregor
+#[derive(Parser)]
+enum Command {
+    /// Compare the throughput, CPU time and latency of gregor, Apache Kafka and the limit of the machine
+    Compare(compare::CompareArgs),
+    /// Measure idle CPU, memory, creation, restart and failover as the number of partitions grows
+    Partitions(partitions::PartitionsArgs),
+    /// Check that three nodes lose and leak nothing under transactions, groups, compaction, topic churn and kills
+    Soak(soak::SoakArgs),
+    /// Run the broker `ideal`
+    #[command(hide = true)]
+    Ideal { address: SocketAddr, directory: PathBuf },
+}
+
+fn main() -> ExitCode {
+    let result = match Command::parse() {
+        Command::Compare(args) => prepare().and_then(|()| args.run()),
+        Command::Partitions(args) => prepare().and_then(|()| args.run()),
+        Command::Soak(args) => prepare().and_then(|()| args.run()),
+        Command::Ideal { address, directory } => ideal::serve(address, &directory),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("gregor-bench: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Prepares this process to start nodes.
+fn prepare() -> Result<()> {
+    // The nodes inherit the limit. Kafka and `ideal` keep a file open for each partition.
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).context("cannot raise the limit of open files")?;
+    waiting::watch_signals()
+}

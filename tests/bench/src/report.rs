@@ -1,0 +1,63 @@
+//! Writes the results of a command as Markdown, as JSON and as a chart.
+
+use crate::{
+    chart::Chart,
+    target::{SetupArgs, Target},
+    usage,
+};
+use anyhow::{Context, Result};
+use serde::Serialize;
+use std::{env, fs};
+
+/// The results of a command.
+pub struct Report<T> {
+    /// The name of the files.
+    pub name: &'static str,
+    /// Paragraphs and tables of Markdown.
+    pub blocks: Vec<String>,
+    pub chart: Chart,
+    /// Everything that was measured.
+    pub results: T,
+}
+
+impl<T: Serialize> Report<T> {
+    /// Writes the three files with a description of the run, and prints the Markdown.
+    pub fn write(self, setup: &SetupArgs, targets: &[Target]) -> Result<()> {
+        let machine = usage::machine()?;
+        let arguments: Vec<String> = env::args().skip(1).collect();
+        let mut facts = vec![
+            format!("- Command: `gregor-bench {}`", arguments.join(" ")),
+            format!("- Machine: {machine}, shared by the clients and all nodes"),
+        ];
+        facts.extend(targets.iter().map(|target| format!("- `{}`: {}", target.name, target.version)));
+        let markdown = format!("# {}\n\n{}\n\n{}\n", self.chart.title, facts.join("\n"), self.blocks.join("\n\n"));
+        println!("{markdown}");
+        let versions: serde_json::Map<_, _> =
+            targets.iter().map(|target| (target.name.clone(), target.version.clone().into())).collect();
+        let json = serde_json::json!({
+            "arguments": arguments, "machine": machine, "targets": versions, "results": self.results
+        });
+        for (extension, text) in [("md", markdown), ("json", format!("{json:#}\n")), ("svg", self.chart.to_svg())] {
+            let path = setup.output.join(self.name).with_extension(extension);
+            fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
+            eprintln!("wrote {}", path.display());
+        }
+        Ok(())
+    }
+}
+
+/// Returns a Markdown table that is aligned on a terminal too. The columns after the first `labels` hold numbers.
+pub fn table(headings: &[&str], labels: usize, rows: &[Vec<String>]) -> String {
+    let headings: Vec<String> = headings.iter().map(|heading| heading.to_string()).collect();
+    let width = |column: usize| rows.iter().chain([&headings]).map(|row| row[column].chars().count()).max();
+    let widths: Vec<usize> = (0..headings.len()).filter_map(width).collect();
+    let rule = |(column, width): (usize, &usize)| "-".repeat(width - 1) + if column < labels { "-" } else { ":" };
+    let rule: Vec<String> = widths.iter().enumerate().map(rule).collect();
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().zip(widths.iter().copied()).enumerate().map(|(column, (cell, width))| {
+            if column < labels { format!("{cell:<width$}") } else { format!("{cell:>width$}") }
+        });
+        format!("| {} |", cells.collect::<Vec<_>>().join(" | "))
+    };
+    [&headings, &rule].into_iter().chain(rows).map(line).collect::<Vec<_>>().join("\n")
+}

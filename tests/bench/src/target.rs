@@ -1,0 +1,152 @@
+//! The programs that can be measured, how to run each, and the options that the commands share.
+
+use crate::waiting::progress;
+use anyhow::{Context, Result, bail, ensure};
+use std::{
+    env,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
+/// The defaults of `kafka-server-start.sh` and `kafka-run-class.sh`.
+const JAVA_OPTIONS: &str = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
+    -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15 \
+    -Djava.awt.headless=true";
+
+/// The options of every command.
+#[derive(clap::Args)]
+pub struct SetupArgs {
+    /// The gregor program
+    #[arg(long, value_name = "FILE", default_value = "target/release/gregor")]
+    gregor: PathBuf,
+    /// Set a property of every gregor and Kafka node; can be repeated
+    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_property)]
+    pub overrides: Vec<String>,
+    /// Directory for the results and the nodes' logs, and for their data while they run
+    #[arg(long, value_name = "DIR", default_value = "target/bench/results")]
+    pub output: PathBuf,
+}
+
+fn parse_property(text: &str) -> Result<String, &'static str> {
+    if text.contains('=') { Ok(text.to_owned()) } else { Err("write KEY=VALUE, such as num.io.threads=4") }
+}
+
+/// Parses the value of `--scale`.
+pub fn parse_scale(text: &str) -> Result<f64, &'static str> {
+    text.parse().ok().filter(|scale| (0.001..=100.0).contains(scale)).ok_or("write a number from 0.001 to 100")
+}
+
+/// A program with its name in the results.
+#[derive(Clone)]
+pub struct Target {
+    pub name: String,
+    pub version: String,
+    pub program: Program,
+}
+
+/// A kind of broker.
+#[derive(Clone, PartialEq)]
+pub enum Program {
+    Ideal,
+    Kafka,
+    Gregor(PathBuf),
+}
+
+impl SetupArgs {
+    /// Finds the targets, each of which is `ideal`, `kafka`, `gregor` or `NAME=FILE`. Downloads Kafka if necessary.
+    pub fn targets(&self, names: &[String]) -> Result<Vec<Target>> {
+        let mut targets: Vec<Target> = Vec::new();
+        for name in names {
+            let target = self.target(name)?;
+            ensure!(targets.iter().all(|other| other.name != target.name), "two targets are named {}", target.name);
+            targets.push(target);
+        }
+        Ok(targets)
+    }
+
+    /// Finds one target.
+    pub fn target(&self, text: &str) -> Result<Target> {
+        let (name, program) = match (text, text.split_once('=')) {
+            (_, Some((name, file))) => (name, Program::Gregor(file.into())),
+            ("gregor", _) => (text, Program::Gregor(self.gregor.clone())),
+            ("kafka", _) => (text, Program::Kafka),
+            ("ideal", _) => (text, Program::Ideal),
+            _ => bail!("unknown target {text}: write ideal, kafka, gregor, or NAME=FILE for another build of gregor"),
+        };
+        let is_word = !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it));
+        ensure!(is_word, "invalid target {text}: write a name of letters, digits, '-', '_' and '.'");
+        Ok(Target { name: name.to_owned(), version: program.version()?, program })
+    }
+}
+
+impl Program {
+    fn version(&self) -> Result<String> {
+        match self {
+            Self::Ideal => Ok("the least work that a broker can do".into()),
+            Self::Kafka => {
+                progress("looking for Apache Kafka; the first run downloads it from Maven");
+                let java = first_line(Command::new("java").arg("--version"));
+                let kafka = first_line(kafka_tool().args(["TopicCommand", "--version"]));
+                let advice = "Kafka needs Java 17 and Maven: install them, or leave kafka out of --targets";
+                Ok(format!("Apache Kafka {} on {}", kafka.context(advice)?, java.context(advice)?))
+            }
+            Self::Gregor(file) => first_line(Command::new(file).arg("--version"))
+                .context("no gregor program: run `make release`, or give its path"),
+        }
+    }
+
+    /// Formats the log directory of a node.
+    pub fn format(&self, properties: &Path) -> Result<()> {
+        let (mut command, tool) = match self {
+            Self::Ideal => return Ok(()),
+            Self::Kafka => (kafka_tool(), "kafka.tools.StorageTool"),
+            Self::Gregor(file) => (Command::new(file), "storage"),
+        };
+        first_line(command.args([tool, "format", "--cluster-id", CLUSTER_ID, "--config"]).arg(properties)).map(drop)
+    }
+
+    /// Returns the command that runs a node. `ideal` takes its address and its directory in place of the properties.
+    pub fn server(&self, properties: &Path, address: SocketAddr, data: &Path) -> Result<Command> {
+        let mut command;
+        match self {
+            Self::Ideal => {
+                command = Command::new(env::current_exe()?);
+                command.arg("ideal").arg(address.to_string()).arg(data);
+            }
+            Self::Kafka => {
+                command = Command::new("java");
+                command.args(JAVA_OPTIONS.split_whitespace()).arg("-Dlog4j2.level=WARN");
+                command.arg("-cp").arg(kafka_libraries().join("*")).arg("kafka.Kafka").arg(properties);
+            }
+            Self::Gregor(file) => {
+                command = Command::new(file);
+                command.args(["server", "--override", "gregor.http.listener=", "--config"]).arg(properties);
+            }
+        }
+        Ok(command)
+    }
+}
+
+fn interop_directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("interop")
+}
+
+/// Returns the script of `make interop` that runs Kafka's tools. It downloads Kafka when it first runs.
+fn kafka_tool() -> Command {
+    Command::new(interop_directory().join("kafka/tool"))
+}
+
+/// Returns the directory to which that script downloads Kafka.
+fn kafka_libraries() -> PathBuf {
+    env::var_os("GREGOR_INTEROP").map_or_else(|| interop_directory().join("target"), PathBuf::from).join("kafka")
+}
+
+/// Runs a command, and returns the first line of its output.
+fn first_line(command: &mut Command) -> Result<String> {
+    let program = command.get_program().display().to_string();
+    let output = command.output().with_context(|| format!("cannot run {program}"))?;
+    ensure!(output.status.success(), "{program} failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().to_owned())
+}
