@@ -51,6 +51,8 @@ pub struct ServerConfig {
     pub fetch_bytes_max: usize,
     /// `max.incremental.fetch.session.cache.slots`
     pub fetch_session_slots: usize,
+    /// Whether `replica.selector.class` is Kafka's `RackAwareReplicaSelector`, the only valid class.
+    pub has_rack_aware_selector: bool,
     /// `max.request.partition.size.limit`: the maximum number of partitions in one DescribeTopicPartitions response.
     pub described_partitions_max: i32,
     /// `broker.heartbeat.interval.ms`
@@ -81,6 +83,7 @@ impl ServerConfig {
             default_replication_factor: i16::try_from(properties.int("default.replication.factor")).unwrap_or(i16::MAX),
             fetch_bytes_max: size("fetch.max.bytes"),
             fetch_session_slots: size("max.incremental.fetch.session.cache.slots"),
+            has_rack_aware_selector: properties.text("replica.selector.class").is_some_and(|class| !class.is_empty()),
             described_partitions_max: properties.int("max.request.partition.size.limit"),
             heartbeat_interval: Duration::from_millis(properties.unsigned("broker.heartbeat.interval.ms")),
             session_timeout: Duration::from_millis(properties.unsigned("broker.session.timeout.ms")),

@@ -167,6 +167,17 @@ pub enum ReplicaEvent {
         /// Whether this replica is the leader.
         leading: bool,
     },
+    /// A follower read records for a consumer (KIP-392).
+    FollowerServed {
+        /// The fetched partition.
+        partition: TopicPartition,
+        /// The latest leader epoch that the follower knows.
+        leader_epoch: LeaderEpoch,
+        /// The fetch offset.
+        from: Offset,
+        /// The offset after the last batch that is returned.
+        to: Offset,
+    },
     /// A replica served a `read_committed` fetch.
     ReadCommitted {
         /// The fetched partition.
@@ -270,6 +281,7 @@ impl Event for ReplicaEvent {
             Self::Acknowledged { .. } => "acknowledged",
             Self::OutOfRange { .. } => "out-of-range",
             Self::MetadataImage { .. } => "metadata-image",
+            Self::FollowerServed { .. } => "follower-served",
             Self::ReadCommitted { .. } => "read-committed",
             Self::Diverged { .. } => "diverged",
             Self::Quarantined { .. } => "quarantined",
@@ -330,9 +342,9 @@ impl Event for ReplicaEvent {
                 [base_offset.0, last_offset.0, i64::from(*acks)].into_iter().for_each(|number| into.i64(number));
             }
             Self::Diverged { partition, leader_epoch, truncated_to: offset }
+            | Self::FollowerServed { partition, leader_epoch, to: offset, .. }
             | Self::CoordinatorLoaded { partition, leader_epoch, end: offset, .. } => {
-                partition_and_epoch(into, partition, *leader_epoch);
-                into.i64(offset.0);
+                log_position(into, partition, *leader_epoch, *offset);
             }
             Self::GroupsWritten { partition, leader_epoch, base_offset, records, .. } => {
                 partition_and_epoch(into, partition, *leader_epoch);
@@ -344,8 +356,7 @@ impl Event for ReplicaEvent {
             | Self::Quarantined { partition, from: offset }
             | Self::ReadCommitted { partition, last_stable_offset: offset, .. }
             | Self::OutOfRange { partition, offset, .. } => {
-                partition_and_epoch(into, partition, LeaderEpoch::UNKNOWN);
-                into.i64(offset.0);
+                log_position(into, partition, LeaderEpoch::UNKNOWN, *offset);
             }
             Self::Directory { partition, .. }
             | Self::CorruptionFound { partition }
@@ -359,6 +370,11 @@ fn partition_and_epoch(into: &mut Digest, partition: &TopicPartition, leader_epo
     into.bytes(partition.topic_id.0.as_bytes());
     into.i64(i64::from(partition.partition.0));
     into.i64(i64::from(leader_epoch.0));
+}
+
+fn log_position(into: &mut Digest, partition: &TopicPartition, leader_epoch: LeaderEpoch, offset: Offset) {
+    partition_and_epoch(into, partition, leader_epoch);
+    into.i64(offset.0);
 }
 
 fn group_records(into: &mut Digest, base_offset: Offset, records: &[groups::record::Record]) {

@@ -292,6 +292,8 @@ impl Partition {
                         log_end_offset: replica.state.log_end_offset(),
                         high_watermark: replica.state.high_watermark(),
                     });
+                } else if !update.isr.contains(&self.context.local) {
+                    replica.purgatory.wake_consumers();
                 }
                 UpdateResult::Follows { new_epoch, leader_epoch, leader }
             }

@@ -40,7 +40,11 @@ pub struct ClusterOptions {
     pub bootstrap: Vec<String>,
     /// The options for each connection.
     pub connection: ConnectionOptions,
-    /// The age after which metadata is refreshed even if no caller requests it (`metadata.max.age.ms`).
+    /// The rack of the client (`client.rack`). If the brokers have a `replica.selector.class`, a consumer fetches from
+    /// a replica in this rack (KIP-392).
+    pub rack: Option<Arc<str>>,
+    /// The age after which metadata is refreshed even if no caller requests it (`metadata.max.age.ms`). A consumer's
+    /// preferred read replica expires at the same age.
     pub metadata_age_max: Duration,
     /// The time to wait for a Metadata response before the request is also sent to the next broker.
     pub metadata_hedge: Duration,
@@ -63,6 +67,7 @@ impl ClusterOptions {
         Self {
             bootstrap: bootstrap.into_iter().map(Into::into).collect(),
             connection: ConnectionOptions::default(),
+            rack: None,
             metadata_age_max: Duration::from_secs(300),
             metadata_hedge: Duration::from_millis(50),
             metadata_timeout: Duration::from_secs(3),
@@ -151,6 +156,11 @@ impl Cluster {
         });
         task::spawn("metadata-refresh", refresh::run(shared.clone()));
         Self { handle: Arc::new(Handle { shared }) }
+    }
+
+    /// Returns the options with which the client was created.
+    pub(crate) fn options(&self) -> &ClusterOptions {
+        &self.handle.shared.options
     }
 
     /// Returns a snapshot of the cached metadata.

@@ -190,7 +190,10 @@ struct BufferedFetch {
 
 impl Consumer {
     /// Creates a consumer with an empty assignment.
-    pub fn new(cluster: Cluster, options: ConsumerOptions) -> Self {
+    pub fn new(cluster: Cluster, mut options: ConsumerOptions) -> Self {
+        if let Some(group) = options.group.as_mut().filter(|group| group.rack.is_none()) {
+            group.rack.clone_from(&cluster.options().rack);
+        }
         let state = State {
             positions: SubscriptionState::new(options.auto_offset_reset),
             group: options.group.as_ref().map(|group| GroupContext::new(group, options.retry_backoff)),

@@ -279,7 +279,8 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
             let signals = Signals { begun: begun.clone(), healed: healed.clone(), stopping: stopping.clone() };
             let spec = ClientSpec::new(scenario, (index, client, position), progress.clone(), signals);
             let current = running.track(workload, is_rival);
-            hosts.run(spec.into_client(cluster.clone(), (numbers.clone(), current), done));
+            let rack = scenario.cluster.nth_rack(position).map(|rack| rack.as_str().into());
+            hosts.run(spec.into_client(ClusterOptions { rack, ..cluster.clone() }, (numbers.clone(), current), done));
         }
     }
     running
@@ -313,12 +314,11 @@ impl ClientSpec {
     ) -> Self {
         let workload = &scenario.workloads[index];
         let options = workload.options(scenario.cluster.defaults);
-        let rack = scenario.cluster.nth_rack(position).map(|rack| rack.as_str().into());
         // Client 0 creates the topics.
         let tenants = (1..).zip(scenario.clients()).filter(|(_, workload)| workload.kind == WorkloadKind::Tenant);
         Self {
             workload: workload.clone(),
-            group: GroupOptions { rack, ..options.group(&workload.group(), position as i32 + 1) },
+            group: options.group(&workload.group(), position as i32 + 1),
             options,
             topic: setup::resolved(scenario, scenario.topic(&workload.topic).expect("the scenario was validated")),
             transactional: transactions::TransactionalClient::new(scenario, index, client),

@@ -67,6 +67,9 @@ class Librdkafka:
     def subscribe(self, topic):
         self._consumer.subscribe([topic])
 
+    def assign(self, topic, partition):
+        self._consumer.assign([kafka.TopicPartition(topic, partition)])
+
     def receive(self):
         if (message := self._consumer.poll(60)) is None:
             return "nothing"

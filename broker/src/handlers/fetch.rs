@@ -1,12 +1,14 @@
 //! Fetch (1): serves records to consumers and followers as zero-copy file slices.
 //!
 //! A fetch below `min_bytes` waits in purgatory on all its partitions, and reads again when one changes. `partition`
-//! decides the readable range and the effect on the ISR; `session` resolves incremental fetches (KIP-227).
+//! decides the readable range and the effect on the ISR; `session` resolves incremental fetches (KIP-227). With a
+//! `selector`, a leader may send a consumer to a follower instead (KIP-392).
 //!
 //! A partition on a stalled disk neither delays a fetch nor ends its wait. It gets `KAFKA_STORAGE_ERROR` if it is still
 //! stalled when the fetch completes.
 
 mod encoding;
+mod selector;
 mod session;
 
 use super::{
@@ -58,6 +60,8 @@ struct Fetch {
     context: RequestContext,
     session: FetchContext,
     follower: Option<(BrokerId, BrokerEpoch)>,
+    /// The brokers to which a leader may send this consumer.
+    closer_brokers: Vec<BrokerId>,
     isolation: IsolationLevel,
     bytes_min: usize,
     bytes_max: usize,
@@ -90,7 +94,8 @@ struct ReadResults {
     bytes: usize,
     /// The bytes that count towards `min_bytes`; a partition over its limit counts as that limit (`DelayedFetch`).
     available: usize,
-    /// Whether waiting is pointless: there is an error or a diverging epoch, or a read reached a closed segment's end.
+    /// Whether waiting is pointless: there is an error, a diverging epoch or a preferred read replica, or a read
+    /// reached a closed segment's end.
     is_final: bool,
     /// Whether the high watermark is newer than the one that the follower reported.
     has_new_high_watermark: bool,
@@ -148,12 +153,20 @@ fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchReque
 
 impl PartitionFetch {
     /// Returns `None` if the partition's disk is stalled.
-    fn read(&self, limits: FetchLimits, attempt: FetchAttempt) -> Option<Result<LogReadResult, ErrorCode>> {
+    fn read(
+        &self,
+        limits: FetchLimits,
+        attempt: FetchAttempt,
+        closer_brokers: &[BrokerId],
+    ) -> Option<Result<LogReadResult, ErrorCode>> {
         let replica = match &self.replica {
             Ok(replica) => replica,
             Err(error) => return Some(Err(*error)),
         };
-        let fetched = replica.unless_stalled(|| replica.fetch(&self.position, &self.reader, limits, attempt))?;
+        let fetched = replica.unless_stalled(|| match replica.redirect(&self.position, closer_brokers) {
+            Some(redirect) => Ok(redirect),
+            None => replica.fetch(&self.position, &self.reader, limits, attempt),
+        })?;
         Some(fetched.map_err(|error| error.error_code()))
     }
 
@@ -184,11 +197,14 @@ impl Fetch {
         let image = services.metadata.image();
         let allowance = context.fetch_allowance().unwrap_or(usize::MAX);
         let bytes_max = bytes(request.max_bytes).min(services.server_config.fetch_bytes_max).min(allowance);
+        let follower = follower(request, version);
+        let rack = if follower.is_some() { "" } else { request.rack_id.as_str() };
         let mut fetch = Self {
             services: services.clone(),
             context: context.clone(),
             session,
-            follower: follower(request, version),
+            follower,
+            closer_brokers: selector::closer_brokers(services, context, &image, rack),
             isolation: if request.isolation_level == 1 {
                 IsolationLevel::ReadCommitted
             } else {
@@ -274,7 +290,7 @@ impl Fetch {
                 bytes_max: requested.bytes_max.min(self.bytes_max - results.bytes.min(self.bytes_max)),
                 at_least_one: results.bytes == 0 && !self.is_throttled,
             };
-            let Some(fetched) = requested.read(limits, arrival) else {
+            let Some(fetched) = requested.read(limits, arrival, &self.closer_brokers) else {
                 results.is_stalled = true;
                 results.partitions.push(Err(ErrorCode::KafkaStorageError));
                 continue;
@@ -285,8 +301,9 @@ impl Fetch {
                     results.is_uncached |= fetched.uncached_bytes.is_some();
                     let partial = fetched.records.as_ref().filter(|records| records.next_offset < fetched.max_offset);
                     results.available += length(fetched).max(if partial.is_some() { limits.bytes_max } else { 0 });
-                    results.is_final |=
-                        fetched.diverging.is_some() || partial.is_some_and(|records| records.ends_segment);
+                    results.is_final |= fetched.diverging.is_some()
+                        || fetched.preferred_read_replica.is_some()
+                        || partial.is_some_and(|records| records.ends_segment);
                     if let FetchOrigin::Follower(FollowerFetch { high_watermark: Some(known), .. }) = requested.reader {
                         results.has_new_high_watermark |= known < fetched.high_watermark;
                     }

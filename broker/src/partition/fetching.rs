@@ -7,20 +7,24 @@
 //! reads up to the last stable offset, which advances only with the high watermark, and also gets the aborted
 //! transactions among its records. On an async thread a fetch reads only the page cache; after a miss,
 //! `broker/src/partition/prefetching.rs` loads the data on the disk's threads.
+//!
+//! A follower serves consumers by the same rules, unless `broker/src/partition/state/read_replica.rs` forbids it or it
+//! is about to discard records. It truncates below its high watermark only after a loss or for a repair, so no other
+//! truncation changes a slice that a consumer gets. [`Partition::is_stale`] covers those up to the response.
 
 use super::context::monotonic_now;
 use super::isr::FollowerFetch;
 use super::prefetching::FollowerPrefetch;
 use super::purgatory::DelayedFetch;
 use super::rejection::FetchRejection;
-use super::state::{EpochEnd, FetchOrigin, FetchPlan, FetchPosition, IsolationLevel};
+use super::state::{EpochEnd, FetchOrigin, FetchPlan, FetchPosition, IsolationLevel, ReplicaRole};
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
 use runtime::disk::{self, CacheMiss, DiskWork};
 use runtime::sync::LockGuard;
-use runtime::{buggify, mutated, observe, sometimes};
+use runtime::{buggify, mutated, observe, reachable, sometimes};
 use std::{
     ops::{ControlFlow, Range},
     sync::Arc,
@@ -63,6 +67,8 @@ pub struct LogReadResult {
     pub aborted_transactions: Vec<(ProducerId, Offset)>,
     /// The diverging epoch, if the sender's log diverges from this one. No records are returned in that case (KIP-595).
     pub diverging: Option<EpochEnd>,
+    /// The follower from which the consumer should fetch instead. No records are returned in that case (KIP-392).
+    pub preferred_read_replica: Option<BrokerId>,
     /// The high watermark after this fetch updated the follower's progress.
     pub high_watermark: Offset,
     /// The exclusive upper bound for `read_committed` consumers.
@@ -191,6 +197,9 @@ impl Partition {
         attempt: FetchAttempt,
     ) -> Result<LogReadResult, FetchError> {
         let mut replica = self.replica.lock();
+        if replica.is_discarding() && matches!(reader, FetchOrigin::Consumer { .. }) {
+            return Err(FetchRejection::NotInSync.into());
+        }
         let follower = if let FetchOrigin::Follower(fetch) = reader { Some(fetch.follower) } else { None };
         let load = follower.and_then(|follower| replica.take_prefetch(follower));
         let last_stable_offset = replica.fetchable_stable_offset();
@@ -228,20 +237,14 @@ impl Partition {
         if let (FetchOrigin::Follower(fetch), FetchAttempt::First, None) = (reader, attempt, diverging) {
             self.on_follower_fetch(&mut replica, fetch);
         }
-        if let (FetchOrigin::Consumer { isolation: IsolationLevel::ReadCommitted, .. }, None) = (reader, diverging) {
-            let from = position.fetch_offset;
-            observe::emit(|| ReplicaEvent::ReadCommitted {
-                partition: self.id,
-                offsets: from..found.records.as_ref().map_or(from, |records| records.next_offset),
-                high_watermark: replica.state.high_watermark(),
-                last_stable_offset,
-                aborted: found.aborted_transactions.clone(),
-            });
+        if let (FetchOrigin::Consumer { isolation, .. }, None) = (reader, diverging) {
+            self.emit_served(&replica, *isolation, position.fetch_offset, &found, last_stable_offset);
         }
         Ok(LogReadResult {
             records: found.records,
             aborted_transactions: found.aborted_transactions,
             diverging,
+            preferred_read_replica: None,
             high_watermark: replica.state.high_watermark(),
             last_stable_offset,
             log_start_offset: replica.state.log_start_offset(),
@@ -249,6 +252,54 @@ impl Partition {
             uncached_bytes,
             generation: replica.log_generation(),
         })
+    }
+
+    /// Returns a result without records that sends a consumer to one of the `candidates`, if this replica is the leader
+    /// and one of them can serve the position (`ReplicaManager.readFromLog`).
+    pub fn redirect(&self, position: &FetchPosition, candidates: &[BrokerId]) -> Option<LogReadResult> {
+        if candidates.is_empty() {
+            return None;
+        }
+        let replica = self.replica.lock();
+        let follower = replica.state.preferred_read_replica(position, candidates)?;
+        reachable!("leader sent a consumer to a follower");
+        Some(LogReadResult {
+            records: None,
+            aborted_transactions: Vec::new(),
+            diverging: None,
+            preferred_read_replica: Some(follower),
+            high_watermark: replica.state.high_watermark(),
+            last_stable_offset: replica.fetchable_stable_offset(),
+            log_start_offset: replica.state.log_start_offset(),
+            max_offset: position.fetch_offset,
+            uncached_bytes: None,
+            generation: replica.log_generation(),
+        })
+    }
+
+    fn emit_served(
+        &self,
+        replica: &Replica,
+        isolation: IsolationLevel,
+        from: Offset,
+        found: &LocatedRecords,
+        last_stable_offset: Offset,
+    ) {
+        let (partition, state) = (self.id, &replica.state);
+        let to = found.records.as_ref().map_or(from, |records| records.next_offset);
+        if from < to && matches!(state.role(), ReplicaRole::Follower) {
+            reachable!("follower served a consumer");
+            observe::emit(|| ReplicaEvent::FollowerServed { partition, leader_epoch: state.leader_epoch(), from, to });
+        }
+        if isolation == IsolationLevel::ReadCommitted {
+            observe::emit(|| ReplicaEvent::ReadCommitted {
+                partition,
+                offsets: from..to,
+                high_watermark: state.high_watermark(),
+                last_stable_offset,
+                aborted: found.aborted_transactions.clone(),
+            });
+        }
     }
 
     fn on_follower_fetch(&self, replica: &mut LockGuard<'_, Replica>, fetch: &FollowerFetch) {

@@ -265,6 +265,17 @@ impl FollowerProgress {
         self.followers.iter().map(|follower| (follower.broker_id, follower.log_end_offset()))
     }
 
+    /// Returns the follower among `candidates` that is in the ISR, has `offset`, and is most caught up: by log end
+    /// offset, then by the time at which it was caught up, then by id (`ReplicaView.comparator`).
+    pub fn most_caught_up(&self, candidates: &[BrokerId], offset: Offset) -> Option<BrokerId> {
+        let has_offset = |progress: FetchState| (progress.log_start_offset..=progress.log_end_offset).contains(&offset);
+        let followers = candidates.iter().filter(|id| self.isr.contains(id)).filter_map(|id| self.follower(*id));
+        followers
+            .filter(|follower| follower.progress.is_some_and(has_offset))
+            .max_by_key(|follower| (follower.log_end_offset(), follower.caught_up_at, follower.broker_id))
+            .map(|follower| follower.broker_id)
+    }
+
     /// Returns the lowest log start offset of the leader and its followers on active brokers
     /// (`Partition.lowWatermarkIfLeader`). Unlike Kafka, it ignores a follower in controlled shutdown as well as a
     /// fenced one, so that a rolling restart does not make DeleteRecords time out.

@@ -43,8 +43,8 @@ pub(super) enum QuarantineState {
     Idle,
     /// The copy is in progress.
     Copying,
-    /// The records from `from` to the log end were copied, as of the given truncation count.
-    Copied { from: Offset, log_end_offset: Offset, truncations: u64 },
+    /// The records from `from` to the log end were copied, as of the given truncation count and leader epoch.
+    Copied { from: Offset, log_end_offset: Offset, truncations: u64, leader_epoch: LeaderEpoch },
 }
 
 /// The reason why records were not quarantined.
@@ -76,7 +76,7 @@ impl Partition {
         }
         match replica.quarantine {
             QuarantineState::Copying => true,
-            QuarantineState::Copied { from, log_end_offset: end, truncations }
+            QuarantineState::Copied { from, log_end_offset: end, truncations, .. }
                 if from <= to && end == log_end_offset && truncations == replica.truncations =>
             {
                 false
@@ -210,7 +210,7 @@ impl Partition {
                 CopyStart { truncations: replica.truncations, leader_epoch: state.leader_epoch(), log_end_offset },
             )
         };
-        let CopyStart { truncations, log_end_offset, .. } = start;
+        let CopyStart { truncations, log_end_offset, leader_epoch } = start;
         let directory = copy.directory().to_owned();
         self.copy_to_stray(copy, from, start).await?;
         reachable!("follower quarantined records before truncation");
@@ -219,7 +219,7 @@ impl Partition {
             "quarantined records before truncation: the leader may not have them"
         );
         observe::emit(|| ReplicaEvent::Quarantined { partition: self.id, from });
-        Ok((QuarantineState::Copied { from, log_end_offset, truncations }, directory))
+        Ok((QuarantineState::Copied { from, log_end_offset, truncations, leader_epoch }, directory))
     }
 
     async fn copy_to_stray(&self, mut copy: StrayCopy, from: Offset, start: CopyStart) -> Result<(), QuarantineError> {
@@ -276,6 +276,20 @@ impl Partition {
             }
         }
         Ok(None)
+    }
+}
+
+impl Replica {
+    /// Returns whether this follower is about to truncate records that may be below its high watermark.
+    pub(super) fn is_discarding(&self) -> bool {
+        let is_quarantining = match self.quarantine {
+            QuarantineState::Idle => false,
+            QuarantineState::Copying => true,
+            QuarantineState::Copied { truncations, leader_epoch, .. } => {
+                truncations == self.truncations && leader_epoch == self.state.leader_epoch()
+            }
+        };
+        matches!(self.state.role(), ReplicaRole::Follower) && (is_quarantining || self.is_truncating)
     }
 }
 

@@ -107,6 +107,10 @@ pub enum FetchRejection {
     /// The request requires the leader, and this replica is not the leader (`NOT_LEADER_OR_FOLLOWER`).
     #[error("this broker does not lead the partition")]
     NotLeader,
+    /// This follower is outside the ISR, or about to truncate its log, so it serves no consumers
+    /// (`NOT_LEADER_OR_FOLLOWER`).
+    #[error("this follower is not in sync with the leader")]
+    NotInSync,
     /// The fetching broker is not in the partition's assignment, according to this leader's metadata.
     #[error("broker {follower} is not known as a replica")]
     UnknownReplica {
@@ -154,9 +158,10 @@ impl FetchRejection {
             Self::UnknownLeaderEpoch { .. } | Self::UnknownReplica { has_leader_epoch: true, .. } => {
                 ErrorCode::UnknownLeaderEpoch
             }
-            Self::NotLeader | Self::UnknownReplica { has_leader_epoch: false, .. } | Self::StaleBrokerEpoch { .. } => {
-                ErrorCode::NotLeaderOrFollower
-            }
+            Self::NotLeader
+            | Self::NotInSync
+            | Self::UnknownReplica { has_leader_epoch: false, .. }
+            | Self::StaleBrokerEpoch { .. } => ErrorCode::NotLeaderOrFollower,
             Self::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             Self::OffsetNotAvailable { .. } => ErrorCode::OffsetNotAvailable,
             Self::Offline => ErrorCode::KafkaStorageError,

@@ -6,6 +6,7 @@
 mod deletion;
 mod flushed;
 mod invariants;
+mod read_replica;
 
 use super::isr::{
     BrokerLookup, FollowerFetch, FollowerProgress, IsrErrorAction, IsrProposal, IsrResponse, ProposalId, error_action,
@@ -108,6 +109,8 @@ pub struct PartitionState {
     leader_epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
     replicas: Vec<BrokerId>,
+    /// Whether the latest applied metadata has a leader, and this replica in the ISR.
+    is_in_sync: bool,
     min_insync_replicas: usize,
     log_start_offset: Offset,
     log_end_offset: Offset,
@@ -136,6 +139,7 @@ impl PartitionState {
             leader_epoch: LeaderEpoch::UNKNOWN,
             partition_epoch: PartitionEpoch(-1),
             replicas: Vec::new(),
+            is_in_sync: false,
             min_insync_replicas: 1,
             log_start_offset,
             log_end_offset,
@@ -221,6 +225,7 @@ impl PartitionState {
         self.leader_epoch = update.leader_epoch;
         self.leader = update.leader;
         self.replicas = update.replicas.to_vec();
+        self.is_in_sync = update.leader.is_some() && update.isr.contains(&self.local);
         if update.leader != Some(self.local) {
             self.role = ReplicaRole::Follower;
             self.assert_invariants();
@@ -314,8 +319,8 @@ impl PartitionState {
     /// divergence (`Partition.fetchRecords`, `readRecords`; KAFKA-12996 for the order of the last two).
     ///
     /// `epoch_end` returns the log's [`EpochEnd`] for an epoch. A follower serves consumers only below its own high
-    /// watermark. Above it, the follower cannot know which offsets exist, so it never returns `OFFSET_OUT_OF_RANGE`
-    /// (KIP-392).
+    /// watermark. Up to its log end a fetch waits, as in Kafka, because the leader sends consumers there. Beyond it the
+    /// offset may exist on the leader, so the error is not `OFFSET_OUT_OF_RANGE` (KIP-392).
     ///
     /// # Errors
     /// See [`FetchRejection`].
@@ -341,7 +346,9 @@ impl PartitionState {
             return Err(out_of_range);
         }
         let is_leader = self.is_leader();
-        if !is_leader && offset > self.high_watermark {
+        // Only the committed part of a follower's log can show that the reader's log diverges.
+        let known_end = if position.last_fetched_epoch.is_some() { self.high_watermark } else { log_end_offset };
+        if !is_leader && offset > known_end {
             return Err(not_available);
         }
         if let Some(last_fetched_epoch) = position.last_fetched_epoch {
@@ -372,7 +379,9 @@ impl PartitionState {
                 last_stable_offset.min(self.high_watermark)
             }
         };
-        runtime::mutated!("reads-past-hw", bound, self.log_end_offset)
+        let end = self.log_end_offset;
+        let bound = runtime::mutated!("follower-reads-past-hw", bound, if self.is_leader() { bound } else { end });
+        runtime::mutated!("reads-past-hw", bound, end)
     }
 
     fn check_reader(
@@ -393,22 +402,6 @@ impl PartitionState {
             }
         }
         Ok(())
-    }
-
-    /// Checks that a fetch has the current leader epoch and that this replica may serve it.
-    ///
-    /// # Errors
-    /// As for [`Self::check_epoch`].
-    pub fn check_position(&self, position: &FetchPosition, reader: &FetchOrigin) -> Result<(), FetchRejection> {
-        let leader_only = !matches!(reader, FetchOrigin::Consumer { leader_only: false, .. });
-        let requested = runtime::mutated!(
-            "unfenced-fetch",
-            position.current_leader_epoch,
-            position
-                .current_leader_epoch
-                .filter(|epoch| *epoch == self.leader_epoch || !matches!(reader, FetchOrigin::Follower(_)))
-        );
-        self.check_epoch(requested, leader_only)
     }
 
     /// Checks the sender's leader epoch and, if `leader_only`, that this replica is the leader

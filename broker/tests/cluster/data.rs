@@ -41,7 +41,7 @@ pub(crate) fn fetch_request(
 }
 
 /// Returns the record values of a single-partition fetch response.
-fn values(response: &FetchResponse) -> Vec<String> {
+pub(crate) fn values(response: &FetchResponse) -> Vec<String> {
     let data = &response.responses[0].partitions[0];
     assert_eq!(ErrorCode::from_wire(data.error_code), ErrorCode::None);
     let mut bytes = data.records.clone().unwrap_or_default();

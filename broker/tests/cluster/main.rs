@@ -20,6 +20,7 @@ mod members;
 mod neighbours;
 mod quorum;
 mod quotas;
+mod read_replicas;
 mod restarts;
 mod support;
 mod transaction_coordinator;

@@ -6,21 +6,22 @@
 use super::completed_fetch::CompletedFetch;
 use super::group::offset_fetch;
 use super::offsets::{self, EARLIEST, LATEST, PartitionResponses, code_of};
-use super::positions::{FetchPosition, FetchToken, OffsetResetStrategy, PartitionRequest, RequestKind};
+use super::positions::{FetchPosition, FetchToken, OffsetResetStrategy, PartitionRequest, ReadReplica, RequestKind};
 use super::{BufferedFetch, IsolationLevel, Shared, now};
 use crate::PartitionName;
 use crate::cluster::{BrokerAddress, ConnectionPurpose, Leader};
 use crate::error::ClientError;
-use crate::wire::millis_on_wire;
+use crate::wire::{millis, millis_on_wire};
 use bytes::Bytes;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicId, WallMillis};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::{NodeEndpoint, PartitionData};
-use protocol::messages::{FetchRequest, FetchResponse, WireBrokerId, topic_name};
-use runtime::{task, time};
+use protocol::messages::{FetchRequest, FetchResponse, StrBytes, WireBrokerId, topic_name};
+use runtime::{sometimes, task, time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The first Fetch version that identifies topics by id only.
 const TOPIC_IDS_MIN_VERSION: i16 = 13;
@@ -28,10 +29,12 @@ const TOPIC_IDS_MIN_VERSION: i16 = 13;
 const CONSUMER_REPLICA_ID: WireBrokerId = WireBrokerId(-1);
 /// The session epoch of a full fetch without a fetch session (KIP-227).
 const NO_SESSION: i32 = -1;
+/// How long a fetch waits for the connection to a follower before the leader takes over. The attempt continues.
+const FOLLOWER_CONNECT_WAIT: Duration = Duration::from_secs(1);
 
-/// The partition requests for one leader, grouped by API.
+/// The partition requests for one broker, grouped by API.
 #[derive(Default)]
-struct LeaderRequests {
+struct BrokerRequests {
     offsets: Vec<(PartitionRequest, WallMillis)>,
     epoch_ends: Vec<(PartitionRequest, LeaderEpoch)>,
     fetches: Vec<(PartitionRequest, FetchPosition)>,
@@ -45,7 +48,7 @@ impl Shared {
     }
 }
 
-/// Sends all requests that are due to the leaders and the group coordinator. Returns when the next retry is due.
+/// Sends all requests that are due to the replicas and the group coordinator. Returns when the next retry is due.
 pub(super) fn send_requests(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     shared.reset_recreated();
     let (awaiting, retry_at) = shared.state.lock().positions.plan_committed(now());
@@ -56,9 +59,9 @@ pub(super) fn send_requests(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     if plan.needs_metadata {
         shared.cluster.request_refresh();
     }
-    let mut by_leader: BTreeMap<BrokerId, LeaderRequests> = BTreeMap::new();
+    let mut by_broker: BTreeMap<BrokerId, BrokerRequests> = BTreeMap::new();
     for request in plan.requests {
-        let requests = by_leader.entry(request.leader.broker).or_default();
+        let requests = by_broker.entry(request.replica.follower().unwrap_or(request.leader.broker)).or_default();
         match request.kind {
             RequestKind::ListOffsets(OffsetResetStrategy::Earliest) => requests.offsets.push((request, EARLIEST)),
             RequestKind::ListOffsets(OffsetResetStrategy::Latest) => requests.offsets.push((request, LATEST)),
@@ -70,7 +73,7 @@ pub(super) fn send_requests(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
             RequestKind::Fetch(position) => requests.fetches.push((request, position)),
         }
     }
-    for (broker, requests) in by_leader {
+    for (broker, requests) in by_broker {
         if !requests.offsets.is_empty() {
             task::spawn("position-reset", reset_positions(shared.clone(), broker, requests.offsets));
         }
@@ -183,6 +186,11 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
                     shared.backoff_ms(state, broker, false);
                     continue;
                 }
+                Some(FetchResult::Redirected(follower)) => {
+                    let until = now().plus(millis(shared.cluster.options().metadata_age_max));
+                    state.positions.on_redirect(&request.tp, request.token, follower, until);
+                    continue;
+                }
                 Some(FetchResult::Diverged(leader_epoch, offset)) => {
                     state.positions.on_divergence(&request.tp, request.token, (leader_epoch, offset));
                     continue;
@@ -190,7 +198,9 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
                 Some(FetchResult::Failed(code)) => Some(code),
                 None => None,
             };
-            let backoff_ms = shared.backoff_ms(state, broker, true);
+            sometimes!(request.replica.follower().is_some(), "consumer fell back from a follower to the leader");
+            // The retry goes to the leader, also after the error of a follower.
+            let backoff_ms = shared.backoff_ms(state, request.leader.broker, true);
             is_stale |= state.positions.on_error(&request.tp, request.token, code, now(), backoff_ms);
         }
     }
@@ -213,6 +223,8 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
 enum FetchResult {
     Records(Box<BufferedFetch>),
     Empty,
+    /// The leader named this preferred read replica.
+    Redirected(BrokerId),
     Diverged(LeaderEpoch, Offset),
     Failed(ErrorCode),
 }
@@ -243,7 +255,11 @@ async fn fetch(
                 .with_partition_max_bytes(options.max_partition_fetch_bytes),
         );
     }
+    let replicas = || requests.iter().map(|(entry, _)| entry.replica);
+    let is_fallback = replicas().any(|replica| matches!(replica, ReadReplica::Fallback { .. }));
+    let rack = shared.cluster.options().rack.as_deref().filter(|_| !is_fallback);
     let request = FetchRequest::default()
+        .with_rack_id(StrBytes::from_string(rack.unwrap_or_default().to_owned()))
         .with_replica_id(CONSUMER_REPLICA_ID)
         .with_max_wait_ms(millis_on_wire(options.fetch_max_wait))
         .with_min_bytes(options.fetch_min_bytes)
@@ -251,7 +267,11 @@ async fn fetch(
         .with_isolation_level(i8::from(options.isolation_level == IsolationLevel::ReadCommitted))
         .with_session_epoch(NO_SESSION)
         .with_topics(topics.into_values().collect());
-    let connection = shared.cluster.connection(broker, ConnectionPurpose::Fetch, options.request_timeout).await?;
+    let connect_wait = match replicas().any(|replica| replica.follower().is_some()) {
+        true => options.request_timeout.min(FOLLOWER_CONNECT_WAIT),
+        false => options.request_timeout,
+    };
+    let connection = shared.cluster.connection(broker, ConnectionPurpose::Fetch, connect_wait).await?;
     let highest = connection.version_of::<FetchRequest>()?;
     let version = if names.contains_key(&TopicId::ZERO) { highest.min(TOPIC_IDS_MIN_VERSION - 1) } else { highest };
     let timeout = options.fetch_max_wait + options.request_timeout;
@@ -312,7 +332,7 @@ fn read_partition(
     }
     let bytes: Bytes = data.records.unwrap_or_default();
     if bytes.is_empty() {
-        return FetchResult::Empty;
+        return BrokerId::from_wire(data.preferred_read_replica.0).map_or(FetchResult::Empty, FetchResult::Redirected);
     }
     let aborted = data.aborted_transactions.unwrap_or_default();
     let aborted = aborted.iter().map(|aborted| (aborted.producer_id.into(), Offset(aborted.first_offset))).collect();

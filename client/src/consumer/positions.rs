@@ -5,6 +5,9 @@
 //! that an offset reset never hides a truncation, and that a new leader cancels the reset that its predecessor caused.
 
 mod partition_state;
+mod read_replica;
+
+pub use read_replica::ReadReplica;
 
 use crate::PartitionName;
 use crate::cluster::Leader;
@@ -64,15 +67,17 @@ pub enum PositionError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchToken(u64);
 
-/// One partition's share of a request to its leader.
+/// One partition's share of a request to a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionRequest {
     /// The partition that the request is for.
     pub tp: PartitionName,
     /// The token to pass back with the response.
     pub token: FetchToken,
-    /// The leader to send the request to.
+    /// The partition's leader, whose epoch the request carries.
     pub leader: Leader,
+    /// The replica to send the request to. Only a fetch goes to a follower.
+    pub replica: ReadReplica,
     /// The API to call, with its argument.
     pub kind: RequestKind,
 }
@@ -256,6 +261,7 @@ impl SubscriptionState {
             retry_at: MonotonicMillis(0),
             requested_in: LeaderEpoch::UNKNOWN,
             fetched_from: None,
+            read_replica: ReadReplica::Leader,
             rejected: None,
             former,
         };
@@ -367,19 +373,23 @@ impl SubscriptionState {
                 continue;
             }
             let kind = tracked.next_request(leader);
-            if matches!(kind, RequestKind::Fetch(_)) {
+            let is_fetch = matches!(kind, RequestKind::Fetch(_));
+            tracked.read_replica = tracked.read_replica.unless_expired(leader, now);
+            let replica = if is_fetch { tracked.read_replica } else { ReadReplica::Leader };
+            let broker = replica.follower().unwrap_or(leader.broker);
+            if is_fetch {
                 if tracked.is_paused {
                     continue;
                 }
-                if self.fetching.contains(&leader.broker) || buffered.contains(&leader.broker) {
+                if self.fetching.contains(&broker) || buffered.contains(&broker) {
                     continue;
                 }
-                fetching_from.insert(leader.broker);
+                fetching_from.insert(broker);
             }
             tracked.is_busy = true;
             tracked.requested_in = leader.leader_epoch;
-            tracked.fetched_from = matches!(kind, RequestKind::Fetch(_)).then_some(leader.broker);
-            plan.requests.push(PartitionRequest { tp: tp.clone(), token: tracked.token, leader, kind });
+            tracked.fetched_from = is_fetch.then_some(broker);
+            plan.requests.push(PartitionRequest { tp: tp.clone(), token: tracked.token, leader, replica, kind });
         }
         self.fetching.append(&mut fetching_from);
         plan
@@ -461,6 +471,11 @@ impl SubscriptionState {
         let Some(tracked) = self.current(tp, token) else { return false };
         tracked.is_busy = false;
         tracked.retry_at = now.plus(backoff_ms);
+        // Only the leader's error says something about the position: a follower may have deleted records earlier.
+        if tracked.fetched_from.is_some() && tracked.read_replica.follower().is_some() {
+            tracked.read_replica = ReadReplica::fallback(now);
+            return true;
+        }
         match (code, tracked.state) {
             (Some(ErrorCode::OffsetOutOfRange), State::Fetching(position)) => {
                 tracked.rejected = Some(position);
@@ -486,6 +501,14 @@ impl SubscriptionState {
         }
     }
 
+    /// Handles a fetch in which the leader named a preferred read replica, which the consumer uses until `until`.
+    pub fn on_redirect(&mut self, tp: &PartitionName, token: FetchToken, broker: BrokerId, until: MonotonicMillis) {
+        if let Some(tracked) = self.current(tp, token) {
+            tracked.is_busy = false;
+            tracked.read_replica = ReadReplica::Follower { broker, leader_epoch: tracked.requested_in, until };
+        }
+    }
+
     /// Handles a successful fetch that returned no records.
     pub fn on_empty_fetch(&mut self, tp: &PartitionName, token: FetchToken) {
         if let Some(tracked) = self.current(tp, token) {
@@ -500,7 +523,7 @@ impl SubscriptionState {
         let State::Fetching(before) = tracked.state else { return false };
         assert!(position.offset >= before.offset, "{} is before {}", position.offset, before.offset);
         tracked.state = State::Fetching(position);
-        // The records came from the leader of the requested epoch.
+        // The records came from the leader of the requested epoch, or from one of its in-sync followers.
         tracked.validated_in = tracked.requested_in;
         tracked.is_busy = !drained;
         true

@@ -1,4 +1,4 @@
-//! The properties of a Kafka client, as in the file of `--command-config`: TLS, SASL, the client id and the timeout.
+//! The properties of a Kafka client, as in the file of `--command-config`: TLS, SASL, its id, rack and timeout.
 
 use crate::{config_providers, environment, output::CliError, properties};
 use client::cluster::ClusterOptions;
@@ -30,6 +30,7 @@ pub fn cluster_options(servers: Vec<String>, properties: &[(String, String)]) ->
     for (key, value) in properties {
         match key.as_str() {
             "client.id" => value.trim().clone_into(&mut options.connection.client_id),
+            "client.rack" => options.rack = Some(value.trim()).filter(|rack| !rack.is_empty()).map(Into::into),
             "request.timeout.ms" => options.connection.request_timeout = milliseconds(key, value)?,
             // A custom TLS engine or trust manager may accept fewer servers than gregor would.
             "security.providers" | "ssl.engine.factory.class" | "ssl.provider" | "ssl.trustmanager.algorithm" => {
@@ -47,7 +48,8 @@ pub fn cluster_options(servers: Vec<String>, properties: &[(String, String)]) ->
 
 /// Returns whether the key concerns the connections, and not a producer, a consumer or an admin client.
 pub fn is_connection_key(key: &str) -> bool {
-    ["bootstrap.servers", "client.id", "request.timeout.ms", "security.protocol", JAAS_FILE].contains(&key)
+    ["bootstrap.servers", "client.id", "client.rack", "request.timeout.ms", "security.protocol", JAAS_FILE]
+        .contains(&key)
         || key.starts_with("ssl.")
         || key.starts_with("sasl.")
 }

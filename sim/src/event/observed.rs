@@ -139,6 +139,7 @@ impl AnyEvent<'_> {
                 | ReplicaEvent::ProduceDelayEnded { partition, .. }
                 | ReplicaEvent::Acknowledged { partition, .. }
                 | ReplicaEvent::OutOfRange { partition, .. }
+                | ReplicaEvent::FollowerServed { partition, .. }
                 | ReplicaEvent::ReadCommitted { partition, .. }
                 | ReplicaEvent::Diverged { partition, .. }
                 | ReplicaEvent::Quarantined { partition, .. }

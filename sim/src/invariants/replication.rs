@@ -10,6 +10,7 @@ mod epochs_advance;
 mod fenced_broker_is_not_leader;
 mod follower_high_watermark_is_committed;
 mod follower_log_is_leader_prefix;
+mod followers_serve_committed_records;
 mod high_watermark_is_covered;
 mod isr_covers_high_watermark;
 mod isr_expansion_needs_recent_fetch;
@@ -49,6 +50,7 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(acknowledged_is_replicated::AcknowledgedIsReplicated),
         Box::new(crashed_replica_is_ineligible::CrashedReplicaIsIneligible::default()),
         Box::new(follower_high_watermark_is_committed::FollowerHighWatermarkIsCommitted::default()),
+        Box::new(followers_serve_committed_records::FollowersServeCommittedRecords),
         Box::new(served_metadata_is_committed::ServedMetadataIsCommitted::default()),
         Box::new(reassignment_ends_in_sync::ReassignmentEndsInSync),
         Box::new(truncation_converges::TruncationConverges::default()),

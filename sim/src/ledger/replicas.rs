@@ -105,6 +105,7 @@ impl Ledger {
             ReplicaEvent::Directory { partition, action } => self.directory_action(broker, *partition, action),
             ReplicaEvent::Stopped { partition } => self.replica_mut(broker, *partition).leading = None,
             ReplicaEvent::OutOfRange { .. }
+            | ReplicaEvent::FollowerServed { .. }
             | ReplicaEvent::ReadCommitted { .. }
             | ReplicaEvent::ProduceDelayed { .. }
             | ReplicaEvent::ProduceDelayEnded { .. }

@@ -43,8 +43,20 @@ pub const ALL: &[Mutant] = &[
         name: "reads-past-hw",
         source: "smoke",
         about: "a consumer receives records above the high watermark",
-        expected: &["reads_are_committed", "one_value_per_offset", "polls_in_order"],
+        expected: &[
+            "reads_are_committed",
+            "followers_serve_committed_records",
+            "one_value_per_offset",
+            "polls_in_order",
+        ],
         seeds_max: 20,
+    },
+    Mutant {
+        name: "follower-reads-past-hw",
+        source: "KIP-392",
+        about: "a follower serves consumers up to its log end offset",
+        expected: &["followers_serve_committed_records"],
+        seeds_max: 100,
     },
     Mutant {
         name: "out-of-range-past-hw",

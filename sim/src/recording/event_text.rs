@@ -141,6 +141,9 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::OutOfRange { partition, offset, .. } => {
             text(Some(partition), true, format!("rejects offset {offset} as out of range"))
         }
+        ReplicaEvent::FollowerServed { partition, from, to, .. } => {
+            text(Some(partition), false, format!("serves offsets {from} to {} as a follower", to.plus(-1)))
+        }
         ReplicaEvent::ReadCommitted { partition, offsets, last_stable_offset, .. } => text(
             Some(partition),
             false,

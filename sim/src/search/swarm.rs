@@ -19,6 +19,7 @@ mod conditional;
 mod configs;
 mod coordinators;
 mod draws;
+mod follower_fetching;
 mod given;
 mod messages;
 mod reassignments;
@@ -80,6 +81,7 @@ pub fn scenario(seed: u64) -> Scenario {
         unkind::add(&draws, &mut scenario);
         scenario.workloads.iter_mut().for_each(|workload| workload.churn = workload.kind == WorkloadKind::Group);
         messages::add(&draws, &mut scenario);
+        follower_fetching::add(&draws, &mut scenario);
     }
     coordinators::add(&draws, &mut scenario);
     configs::add(&draws, &mut scenario);

@@ -10,6 +10,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -57,6 +58,7 @@ public final class FaultClient {
                 consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
             }
             case "subscribe" -> consumer.subscribe(List.of(words[1]));
+            case "assign" -> consumer.assign(List.of(new TopicPartition(words[1], Integer.parseInt(words[2]))));
             case "receive" -> {
                 var records = consumer.poll(Duration.ofSeconds(60));
                 return records.isEmpty() ? "nothing" : records.iterator().next().value();

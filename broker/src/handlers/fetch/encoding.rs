@@ -25,7 +25,7 @@ pub(super) fn partition(
             .map(|end| EpochEndOffset { leader_epoch: end.leader_epoch, end_offset: end.end_offset }),
         current_leader: None,
         aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then_some(fetched.aborted_transactions),
-        preferred_read_replica: BrokerId::NONE,
+        preferred_read_replica: fetched.preferred_read_replica.unwrap_or(BrokerId::NONE),
         records: fetched.records.into_iter().map(|records| records.slice).collect(),
     }
 }

@@ -148,6 +148,6 @@ fn to_last_sent(fetched: &LogReadResult) -> LastSent {
     LastSent {
         high_watermark: fetched.high_watermark,
         log_start_offset: fetched.log_start_offset,
-        has_more: fetched.records.is_some() || fetched.diverging.is_some(),
+        has_more: fetched.records.is_some() || fetched.diverging.is_some() || fetched.preferred_read_replica.is_some(),
     }
 }

@@ -1,5 +1,6 @@
 mod isr_changes;
 mod offsets;
+mod read_replica;
 mod roles;
 
 use super::*;
@@ -541,8 +542,8 @@ fn consumer_fetch_stops_at_high_watermark_on_leader_and_follower() {
     assert_eq!(plan(&leader, ReadUncommitted, true, 11), Err(ErrorCode::OffsetOutOfRange));
     assert_eq!(plan(&follower, ReadUncommitted, true, 3), Err(ErrorCode::NotLeaderOrFollower));
     assert_eq!(plan(&follower, ReadUncommitted, false, 3), max_offset(8));
-    assert_eq!(plan(&follower, ReadUncommitted, false, 9), Err(ErrorCode::OffsetNotAvailable));
-    assert_eq!(plan(&follower, ReadUncommitted, false, 99), Err(ErrorCode::OffsetNotAvailable));
+    assert_eq!(plan(&follower, ReadUncommitted, false, 10), max_offset(8), "the follower's high watermark lags");
+    assert_eq!(plan(&follower, ReadUncommitted, false, 11), Err(ErrorCode::OffsetNotAvailable));
 }
 
 #[test]

@@ -48,6 +48,26 @@ fn follower_quarantines_committed_records_before_truncation() {
 }
 
 #[test]
+fn follower_serves_no_consumer_between_divergence_and_truncation() {
+    run(|| async {
+        let (fixture, (position, _)) = (follower().await, consumer_at(0));
+        fixture.update(3, 1, 2, &[2, 3]);
+        let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: false };
+        let fetch = || fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::Blocking);
+        let served = || fetch().map(|it| it.records.unwrap().next_offset.0).map_err(|error| error.error_code());
+        let before = fetch().unwrap();
+        assert_eq!(served(), Ok(2));
+        truncate(&fixture, 1);
+        assert_eq!(served(), Err(ErrorCode::NotLeaderOrFollower));
+        wait_for_copy().await;
+        assert_eq!(served(), Err(ErrorCode::NotLeaderOrFollower));
+        truncate(&fixture, 1);
+        assert_eq!(served(), Ok(1));
+        assert!(fixture.partition.is_stale(&before));
+    });
+}
+
+#[test]
 fn follower_truncates_immediately_when_tail_is_uncommitted() {
     run(|| async {
         let fixture = follower().await;

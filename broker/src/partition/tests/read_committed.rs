@@ -51,6 +51,20 @@ fn delayed_fetch_returns_aborted_transaction_once_marker_is_replicated() {
 }
 
 #[test]
+fn delayed_fetch_ends_when_follower_leaves_isr() {
+    run(|| async {
+        let (fixture, (position, _), wait) = (follower().await, consumer_at(0), DelayedFetch::new());
+        fixture.partition.delay_fetch(&wait, &position, &READER, Offset(0));
+        fixture.update(1, 0, 1, &[1, 2, 3]);
+        assert!(!wait.is_notified());
+        fixture.update(1, 0, 2, &[1, 3]);
+        assert!(wait.is_notified());
+        let fetched = fixture.partition.fetch(&position, &READER, ALL, FetchAttempt::Delayed);
+        assert_eq!(fetched.err().map(|error| error.error_code()), Some(ErrorCode::NotLeaderOrFollower));
+    });
+}
+
+#[test]
 fn list_offsets_stops_at_last_stable_offset_until_marker_is_replicated() {
     run(|| async {
         let fixture = follower().await;

@@ -16,7 +16,7 @@ pub struct GroupOptions {
     /// The maximum time between polls before the member leaves the group (`max.poll.interval.ms`). It is also the
     /// member's rebalance timeout.
     pub max_poll_interval: Duration,
-    /// The rack of the consumer (`client.rack`).
+    /// The rack that the member reports to its group, if it is not [`crate::ClusterOptions::rack`].
     pub rack: Option<Arc<str>>,
     /// The auto-commit interval (`auto.commit.interval.ms`). `None` disables auto-commit (`enable.auto.commit=false`).
     pub auto_commit_interval: Option<Duration>,

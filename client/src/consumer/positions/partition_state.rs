@@ -1,6 +1,6 @@
 //! Pure. The fetch state of one assigned partition, and the request that it needs next.
 
-use super::{FetchPosition, FetchToken, OffsetResetStrategy, RequestKind};
+use super::{FetchPosition, FetchToken, OffsetResetStrategy, ReadReplica, RequestKind};
 use crate::cluster::Leader;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, TopicId};
 use std::collections::BTreeMap;
@@ -45,6 +45,8 @@ pub(super) struct PartitionState {
     pub requested_in: LeaderEpoch,
     /// The broker of the in-flight or buffered fetch.
     pub fetched_from: Option<BrokerId>,
+    /// The replica that fetches go to.
+    pub read_replica: ReadReplica,
     /// The position that the leader of `requested_in` rejected as out of range, until its reset completes.
     pub rejected: Option<FetchPosition>,
     /// `state` and `validated_in` under earlier topic ids. An id can return if stale metadata had replaced it.

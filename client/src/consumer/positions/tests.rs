@@ -478,3 +478,45 @@ fn seek_holds_when_an_earlier_topic_id_returns() {
     positions.reset_recreated(false, |_| TopicId(uuid::Uuid::from_u128(2)));
     assert_eq!(positions.position(&partition(0)), Some(at(3, None)));
 }
+
+/// Returns a consumer at offset 10 that leader 1 has sent to follower 2 for one minute.
+fn redirected() -> Fixture {
+    let mut fixture = Fixture::new(Some(OffsetResetStrategy::Latest));
+    fixture.positions.seek(&partition(0), at(10, None));
+    let token = fixture.requested(RequestKind::Fetch(at(10, None)));
+    fixture.positions.on_fetch_done(BrokerId(1));
+    fixture.positions.on_redirect(&partition(0), token, BrokerId(2), NOW.plus(60_000));
+    fixture
+}
+
+/// Plans the fetch at offset 10 after `elapsed_ms`, and ends it without records or with `error`. Returns its replica.
+fn fetch_after(fixture: &mut Fixture, elapsed_ms: u64, error: Option<ErrorCode>) -> ReadReplica {
+    let (leader, now) = (fixture.leader, NOW.plus(elapsed_ms));
+    let request = fixture.positions.plan(now, |_| Some(leader)).requests.pop().expect("a request is due");
+    assert_eq!(request.kind, RequestKind::Fetch(at(10, None)));
+    fixture.positions.on_fetch_done(request.replica.follower().unwrap_or(leader.broker));
+    match error {
+        Some(_) => assert!(fixture.positions.on_error(&request.tp, request.token, error, now, 100)),
+        None => fixture.positions.on_empty_fetch(&request.tp, request.token),
+    }
+    request.replica
+}
+
+#[test]
+fn preferred_read_replica_lasts_until_it_expires_or_leader_epoch_changes() {
+    let mut fixture = redirected();
+    assert_eq!(fetch_after(&mut fixture, 59_999, None).follower(), Some(BrokerId(2)));
+    assert_eq!(fetch_after(&mut fixture, 60_000, None), ReadReplica::Leader);
+    let mut fixture = Fixture { leader: leader(3, 5), ..redirected() };
+    assert_eq!(fetch_after(&mut fixture, 0, None), ReadReplica::Leader);
+}
+
+#[test]
+fn consumer_keeps_position_and_stays_with_leader_after_error_of_follower() {
+    for code in [ErrorCode::OffsetOutOfRange, ErrorCode::OffsetNotAvailable, ErrorCode::NotLeaderOrFollower] {
+        let mut fixture = redirected();
+        assert_eq!(fetch_after(&mut fixture, 0, Some(code)).follower(), Some(BrokerId(2)));
+        assert_eq!(fetch_after(&mut fixture, 100, None), ReadReplica::Fallback { until: NOW.plus(5_000) });
+        assert_eq!(fetch_after(&mut fixture, 5_000, None), ReadReplica::Leader);
+    }
+}

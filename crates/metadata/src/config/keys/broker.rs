@@ -247,8 +247,8 @@ keys! { KEYS
         "The interval at which high watermarks are checkpointed to disk.";
     public honoured "replica.lag.time.max.ms", Long, Some("30000"), AtLeast(1),
         "The maximum time that a follower may lag before the leader removes it from the ISR.";
-    public ignored "replica.selector.class", Text, None, OneOf(&["org.apache.kafka.common.replica.RackAwareReplicaSelector"]),
-        "Has no effect: the leader serves all fetches.";
+    public honoured "replica.selector.class", Text, None, BuiltIn(&["org.apache.kafka.common.replica.RackAwareReplicaSelector"]),
+        "Lets a consumer fetch from an in-sync replica whose broker.rack is its client.rack. By default the leader serves all consumers.";
     public honoured "replica.socket.timeout.ms", Int, Some("30000"), AtLeast(0),
         "The time that a follower waits for a response from its leader.";
     public honoured "replication.quota.window.num", Int, Some("11"), AtLeast(1),

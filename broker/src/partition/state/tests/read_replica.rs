@@ -1,0 +1,60 @@
+//! Fetching from followers: the leader's choice of a replica, and when a follower serves.
+
+use super::*;
+
+fn position(leader_epoch: i32, offset: i64) -> FetchPosition {
+    let current_leader_epoch = Some(LeaderEpoch(leader_epoch));
+    FetchPosition { current_leader_epoch, fetch_offset: Offset(offset), last_fetched_epoch: None }
+}
+
+fn preferred(fixture: &Fixture, offset: i64, candidates: &[i32]) -> Option<i32> {
+    fixture.state.preferred_read_replica(&position(0, offset), &ids(candidates)).map(|follower| follower.0)
+}
+
+#[test]
+fn leader_prefers_only_in_sync_candidate_that_has_offset() {
+    let mut fixture = leader_of(&[1, 2, 3]).appended(10).fetched(2, 6);
+    assert_eq!(preferred(&fixture, 6, &[2, 3]), Some(2));
+    assert_eq!(preferred(&fixture, 7, &[2]), None, "above the follower's log end offset");
+    assert_eq!(preferred(&fixture, 0, &[3, 4]), None, "one has not fetched, and the other has no replica");
+    assert_eq!(fixture.state.preferred_read_replica(&position(1, 0), &ids(&[2])), None, "another leader epoch");
+    let fetch = FollowerFetch { log_start_offset: Offset(4), ..fetch_of(2, 6, BrokerEpoch(200)) };
+    drop(fixture.state.on_follower_fetch(&fetch, fixture.now, &fixture.cluster));
+    assert_eq!([3, 4].map(|offset| preferred(&fixture, offset, &[2])), [None, Some(2)]);
+    assert_eq!(preferred(&fixture.metadata(1, 0, 1, &[1, 3]), 4, &[2]), None, "outside the ISR");
+}
+
+#[test]
+fn leader_prefers_longest_log_then_latest_catch_up_then_highest_id() {
+    let fixture = leader_of(&[1, 2, 3]).appended(10).fetched(2, 8).at(1).fetched(3, 7);
+    assert_eq!(preferred(&fixture, 0, &[2, 3]), Some(2));
+    let fixture = fixture.fetched(2, 10).fetched(3, 10);
+    assert_eq!(preferred(&fixture, 0, &[3, 2]), Some(3));
+    assert_eq!(preferred(&fixture.at(2).fetched(2, 10), 0, &[2, 3]), Some(2));
+}
+
+#[test]
+fn follower_serves_consumers_only_while_in_isr() {
+    let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: false };
+    let check = |fixture: &Fixture, leader_epoch| fixture.state.check_position(&position(leader_epoch, 0), &reader);
+    let fixture = replica(&[1, 2, 3], 10, 8).metadata(2, 0, 0, &[1, 2]);
+    assert_eq!(check(&fixture, 0), Ok(()));
+    assert_eq!(check(&fixture, 1).map_err(FetchRejection::error_code), Err(ErrorCode::UnknownLeaderEpoch));
+    let after_unclean_election = fixture.metadata(3, 1, 1, &[3]);
+    assert_eq!(check(&after_unclean_election, 1), Err(FetchRejection::NotInSync));
+    let rejoined = after_unclean_election.metadata(3, 1, 2, &[1, 3]);
+    assert_eq!(check(&rejoined, 1), Ok(()));
+    assert_eq!(check(&rejoined.metadata(-1, 2, 3, &[1]), 2), Err(FetchRejection::NotInSync));
+}
+
+#[test]
+fn follower_compares_last_fetched_epoch_only_below_high_watermark() {
+    let Fixture { state, cluster, .. } = replica(&[1, 2], 10, 8).metadata(2, 1, 0, &[1, 2]);
+    let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: false };
+    let end = EpochEnd { leader_epoch: LeaderEpoch(0), end_offset: Offset(10) };
+    let plan = |offset| {
+        let position = FetchPosition { last_fetched_epoch: Some(LeaderEpoch(1)), ..position(1, offset) };
+        state.plan_fetch(&position, &reader, Offset(8), |_| Some(end), &cluster).map_err(FetchRejection::error_code)
+    };
+    assert_eq!([plan(8), plan(9)], [Ok(FetchPlan::Diverges(end)), Err(ErrorCode::OffsetNotAvailable)]);
+}
