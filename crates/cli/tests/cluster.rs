@@ -129,24 +129,24 @@ fn without_waiting(output: &[u8]) -> String {
     output.split_inclusive('\n').filter(|line| !line.starts_with("gregor: waiting: ")).collect()
 }
 
-/// The start of the next search for ports. Tests run concurrently, and ports that one test has chosen may not be bound
-/// yet.
-static NEXT_PORT: Mutex<Option<u16>> = Mutex::new(None);
+/// The ports that tests have chosen. Tests run concurrently, and may bind them much later, or again after a restart.
+static CHOSEN_PORTS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// Returns a base port at which all ports of a cluster are free: each node's client, inter-broker, controller and HTTP
-/// ports, a dedicated controller's HTTP port, and the listening ports 100 higher that nodes use behind a proxy.
+/// ports, a dedicated controller's HTTP port, and the listening ports 100 higher that nodes use behind a proxy. A
+/// cluster may have three dedicated controllers, however few brokers it has.
 fn free_ports(nodes: u16) -> u16 {
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let offsets = [-1i16, 0, 1, 99, 100, 101, 552, 553];
-    let all_free = |base: &u16| {
-        (0..nodes)
-            .all(|node| offsets.iter().all(|offset| is_free((base + 1_000 * node).saturating_add_signed(*offset))))
+    let ports_at = |base: u16| {
+        (0..nodes.max(3))
+            .flat_map(move |node| offsets.map(|offset| (base + 1_000 * node).saturating_add_signed(offset)))
     };
-    let mut next = NEXT_PORT.lock().expect("the lock is not poisoned");
-    let from = next.unwrap_or(12_000 + (std::process::id() % 6_000) as u16 * 3);
-    let mut candidates = (0..3_000).map(|at| 12_000 + (from - 12_000 + at * 3) % 18_000);
-    let found = candidates.find(all_free).expect("some ports are free");
-    *next = Some(found + 3);
+    let mut chosen = CHOSEN_PORTS.lock().expect("the lock is not poisoned");
+    let is_free = |port: u16| !chosen.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok();
+    // All ports are below those that Linux gives to outgoing connections.
+    let mut candidates = (0..5_000).map(|at| 12_000 + ((std::process::id() + at) % 5_000) as u16 * 3);
+    let found = candidates.find(|base| ports_at(*base).all(is_free)).expect("some ports are free");
+    chosen.extend(ports_at(found));
     found
 }
 
