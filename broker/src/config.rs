@@ -32,8 +32,10 @@ pub struct BrokerConfig {
     pub listeners: Vec<ListenerConfig>,
     /// The name of the listener that also serves other brokers and the controllers.
     pub inter_broker_listener: String,
-    /// The address of every controller, `host:port`.
+    /// The `host:port` of each controller in `controller.quorum.voters`.
     pub controllers: BTreeMap<BrokerId, String>,
+    /// The `host:port` of some controllers whose ids are unknown: `controller.quorum.bootstrap.servers`.
+    pub bootstrap_servers: Vec<String>,
     /// The static broker configuration.
     pub properties: Arc<Properties>,
 }

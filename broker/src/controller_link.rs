@@ -9,6 +9,7 @@
 //! A lost host does not close its connections, and a forwarded request may time out before its own link detects the
 //! loss.
 
+use crate::controller_addresses::ControllerAddresses;
 use client::{ClientError, Connection, ConnectionOptions};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use protocol::error_code::ErrorCode;
@@ -21,7 +22,6 @@ use protocol::messages::{
 use runtime::sync::{AsyncMutex, Lock, Notify};
 use runtime::time::{self, Instant};
 use security::ClientSecurity;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -71,9 +71,9 @@ controller_responses!(
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ControllerLinkError {
     /// No controller was known to be active before the deadline.
-    #[error("timed out discovering the active controller among {known} configured controllers")]
+    #[error("timed out discovering the active controller at {known} addresses")]
     NoActiveController {
-        /// The number of configured controllers.
+        /// The number of addresses that the broker knows.
         known: usize,
     },
     /// The call to the active controller failed. The request may have taken effect.
@@ -104,7 +104,7 @@ enum RetryPolicy {
 
 /// A connection to the active controller that follows controller failovers.
 pub struct ControllerLink {
-    controllers: BTreeMap<BrokerId, String>,
+    controllers: Arc<ControllerAddresses>,
     client_id: String,
     security: Option<Arc<ClientSecurity>>,
     state: Lock<LinkState>,
@@ -134,16 +134,12 @@ struct ActiveConnection {
 }
 
 impl ControllerLink {
-    /// Creates a link to the controllers at the given addresses (`host:port`). It connects on first use.
-    ///
-    /// # Panics
-    /// If `controllers` is empty.
+    /// Creates a link to the controllers. It connects on first use.
     pub fn new(
-        controllers: BTreeMap<BrokerId, String>,
+        controllers: Arc<ControllerAddresses>,
         client_id: impl Into<String>,
         security: Option<Arc<ClientSecurity>>,
     ) -> Self {
-        assert!(!controllers.is_empty(), "a broker needs at least one controller");
         Self {
             controllers,
             client_id: client_id.into(),
@@ -161,6 +157,11 @@ impl ControllerLink {
     pub fn notifying(mut self, sibling: Arc<ControllerLink>) -> Self {
         self.siblings.push(sibling);
         self
+    }
+
+    /// Returns the addresses that this link shares with the broker's other links.
+    pub fn addresses(&self) -> &ControllerAddresses {
+        &self.controllers
     }
 
     /// Returns the round-trip time of the last response from the active controller; zero before the first response.
@@ -221,7 +222,7 @@ impl ControllerLink {
             let sent_at = time::now();
             // An attempt without any time would fail, and the link would abandon a healthy controller for it.
             if sent_at >= deadline {
-                return Err(ControllerLinkError::NoActiveController { known: self.controllers.len() });
+                return Err(self.no_active_controller());
             }
             let remaining = deadline - sent_at;
             let attempt = if retry == RetryPolicy::Always { remaining.min(ATTEMPT_TIMEOUT) } else { remaining };
@@ -292,8 +293,20 @@ impl ControllerLink {
         if let Some(active) = self.connected() {
             return Ok(active);
         }
-        let none = ControllerLinkError::NoActiveController { known: self.controllers.len() };
-        time::timeout_at(deadline, self.discover()).await.map_err(|_| none)
+        time::timeout_at(deadline, self.discover()).await.map_err(|_| self.no_active_controller())
+    }
+
+    fn no_active_controller(&self) -> ControllerLinkError {
+        ControllerLinkError::NoActiveController { known: self.controllers.candidates().len() }
+    }
+
+    /// Asks the active controller for the voters, if it is found before the deadline.
+    pub async fn refresh_voters(&self, deadline: Instant) {
+        let Ok(active) = self.active(deadline).await else { return };
+        let Some(address) = self.controllers.known().remove(&active.id) else { return self.abandon(&active) };
+        if self.describe(Some(active.id), &address, &active.connection).await != Some(active.id) {
+            self.abandon(&active);
+        }
     }
 
     /// Queries all controllers concurrently, with backoff, until one reports a reachable active controller.
@@ -319,45 +332,43 @@ impl ControllerLink {
     }
 
     async fn query_all(&self, suspect: Option<BrokerId>) -> Option<ActiveConnection> {
-        let mut queries: FuturesUnordered<_> = self.controllers.keys().map(|id| self.query(*id)).collect();
-        while let Some((id, response)) = queries.next().await {
-            let Some((connection, reported)) = response else { continue };
-            if reported == id {
-                return Some(ActiveConnection { id, connection });
+        let query = |(id, address): (Option<BrokerId>, String)| async move {
+            let connection = self.connect(&address).await?;
+            Some((id, self.describe(id, &address, &connection).await?, connection))
+        };
+        let mut queries: FuturesUnordered<_> = self.controllers.candidates().into_iter().map(query).collect();
+        while let Some(response) = queries.next().await {
+            let Some((id, reported, connection)) = response else { continue };
+            if id == Some(reported) {
+                return Some(ActiveConnection { id: reported, connection });
             }
-            if suspect == Some(reported) {
-                continue;
-            }
-            if let Some(connection) = self.connect(reported).await {
+            let address = self.controllers.known().remove(&reported).filter(|_| suspect != Some(reported));
+            let Some(address) = address else { continue };
+            if let Some(connection) = self.connect(&address).await {
                 return Some(ActiveConnection { id: reported, connection });
             }
         }
         None
     }
 
-    /// Returns the active controller as reported by controller `id`, with the connection used for the query.
-    async fn query(&self, id: BrokerId) -> (BrokerId, Option<(Connection, BrokerId)>) {
-        let response = async {
-            let connection = self.connect(id).await?;
-            // Endpoint type 2 selects the controller endpoints (KIP-919).
-            let request = DescribeClusterRequest::default().with_endpoint_type(2);
-            let response = connection.call_with_timeout(&request, CONNECT_TIMEOUT).await.ok()?;
-            if response.error_code == ErrorCode::ClusterAuthorizationFailed.code()
-                && !self.is_denied.swap(true, Ordering::Relaxed)
-            {
-                tracing::warn!(
-                    controller = id.0,
-                    "controller denies this broker: add its principal to the controller's super.users"
-                );
-            }
-            let reported = BrokerId::from_wire(response.controller_id.0)?;
-            (response.error_code == ErrorCode::None.code()).then_some((connection, reported))
-        };
-        (id, response.await)
+    /// Asks controller `id` for the voters, and returns the one that it reports as active.
+    async fn describe(&self, id: Option<BrokerId>, address: &str, connection: &Connection) -> Option<BrokerId> {
+        // Endpoint type 2 selects the controller endpoints (KIP-919).
+        let request = DescribeClusterRequest::default().with_endpoint_type(2);
+        let response = connection.call_with_timeout(&request, CONNECT_TIMEOUT).await.ok()?;
+        if response.error_code == ErrorCode::ClusterAuthorizationFailed.code()
+            && !self.is_denied.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                controller = address,
+                "controller denies this broker: add its principal to the controller's super.users"
+            );
+        }
+        let is_usable = response.error_code == ErrorCode::None.code() && self.controllers.learn(id, address, &response);
+        BrokerId::from_wire(response.controller_id.0).filter(|_| is_usable)
     }
 
-    async fn connect(&self, id: BrokerId) -> Option<Connection> {
-        let address = self.controllers.get(&id)?;
+    async fn connect(&self, address: &str) -> Option<Connection> {
         let options = ConnectionOptions {
             client_id: self.client_id.clone(),
             connect_timeout: CONNECT_TIMEOUT,
@@ -367,7 +378,7 @@ impl ControllerLink {
         match Connection::connect(address, options).await {
             Ok(connection) => Some(connection),
             Err(error) => {
-                tracing::debug!(controller = id.0, %error, "connection to controller failed");
+                tracing::debug!(controller = address, %error, "connection to controller failed");
                 None
             }
         }

@@ -53,8 +53,9 @@ fn advice(code: ErrorCode) -> String {
         }
         ErrorCode::InconsistentClusterId => format!(
             "the controllers belong to another cluster, or started with empty metadata. Check \
-             controller.quorum.voters, or restore their metadata; to join them anyway, and quarantine every log \
-             that is unknown to them, delete the file {METADATA_CHECKPOINT} in each log directory"
+             their addresses and that only one quorum runs, or restore their metadata; to join them anyway, and \
+             quarantine every log that is unknown to them, delete the file {METADATA_CHECKPOINT} in each log \
+             directory"
         ),
         ErrorCode::InvalidRegistration => {
             "two log directories have the same directory.id, or two listeners have the same name".into()

@@ -6,6 +6,7 @@
 //! registration and heartbeats; `partition` is one replica, and `metadata_cache` holds the cluster metadata.
 
 pub mod config;
+mod controller_addresses;
 pub mod controller_link;
 pub mod coordinator;
 pub mod event;
@@ -19,6 +20,7 @@ pub mod replica_manager;
 pub mod replication;
 pub mod throttle;
 pub mod transaction_coordinator;
+mod voter_tracking;
 
 mod failure;
 mod handlers;
@@ -151,7 +153,7 @@ impl Broker {
             let (properties, id) = (Arc::make_mut(&mut config.properties), config.node_id.to_string());
             properties.set("node.id", &id, PropertyOrigin::CommandLine).expect("the broker id is not negative");
         }
-        if config.controllers.is_empty() {
+        if config.controllers.is_empty() && config.bootstrap_servers.is_empty() {
             return Err(BrokerError::NoControllers);
         }
         let network = BrokerNetwork::bind(&config).await?;
@@ -172,8 +174,8 @@ impl Broker {
         let unused_proof = previous_broker_epoch.filter(|_| corrupt.is_empty());
         registration.corrupt_logs = corrupt;
         let fetching = fetcher_config(&config, brokers.clone());
-        let (principal, cluster_id) = (metadata_cache::principal(config.node_id), config.cluster_id.clone());
-        let (links, source) = links(&config, brokers, login);
+        let identity = (metadata_cache::principal(config.node_id), config.cluster_id.clone());
+        let (links, source, voters_link) = links(&config, &partitions, brokers, login);
         let (controllers, heartbeat_link) = (links.controllers.clone(), source.heartbeats.clone());
         let lifecycle = BrokerLifecycle::new(incarnation_id, previous_broker_epoch);
         let services = Arc::new(Services::new(config, partitions.clone(), links, security, lifecycle));
@@ -196,18 +198,17 @@ impl Broker {
         task::spawn_critical("log-directory-monitor", partitions.clone().monitor_directories(monitoring));
         let fetchers = FetcherManager::new(partitions.context().clone(), fetching, channels.fetching);
         let isr_updates = AlterPartitionManager::new(partitions.clone(), controllers.clone(), channels.proposals);
+        let voters = voter_tracking::run(voters_link, services.metadata.clone(), partitions.clone(), stop.clone());
         let tasks = vec![
             spawn_vital("metadata-follower", &failure, follow_metadata(services.clone(), source, stop.clone())),
             task::spawn_critical("replica-fetcher-manager", replicate(&services, fetchers, &serving, stop.clone())),
+            task::spawn_critical("voter-tracking", voters),
             task::spawn_critical("isr-updates", isr_updates.run(stop.clone())),
             task::spawn_critical(
                 "directory-assignments",
                 assignments::run(partitions.context().clone(), controllers.clone(), channels.assignments, stop.clone()),
             ),
-            task::spawn_critical(
-                "log-info",
-                log_info::run(partitions.clone(), controllers, (principal, cluster_id), stop.clone()),
-            ),
+            task::spawn_critical("log-info", log_info::run(partitions.clone(), controllers, identity, stop.clone())),
             task::spawn_critical("replica-manager", partitions.clone().run(stop.clone())),
             task::spawn_critical("log-cleaner", partitions.run_cleaner(stop.clone())),
             task::spawn_critical(
@@ -388,25 +389,27 @@ async fn bind(
 }
 
 /// Creates the broker's links to the other nodes. Responses keep their order on a connection, so each kind of request
-/// has its own: a client's large request must not hold up an ISR change or a heartbeat.
+/// has its own: a client's large request must not hold up an ISR change or a heartbeat. The last one asks for the voters.
 fn links(
     config: &BrokerConfig,
+    partitions: &ReplicaManager,
     brokers: InterBrokerClient,
     login: Option<Arc<ClientSecurity>>,
-) -> (NodeLinks, MetadataSource) {
+) -> (NodeLinks, MetadataSource, Arc<ControllerLink>) {
+    let addresses = Arc::new(voter_tracking::load(config, partitions));
     let client_id = |name| format!("broker-{}{name}", config.node_id);
-    let link = |name| ControllerLink::new(config.controllers.clone(), client_id(name), login.clone());
-    let (controllers, forwarding) = (Arc::new(link("")), Arc::new(link("-forwarding")));
+    let link = |name| ControllerLink::new(addresses.clone(), client_id(name), login.clone());
+    let [controllers, forwarding, voters] = ["", "-forwarding", "-voters"].map(|name| Arc::new(link(name)));
     let heartbeats = Arc::new(link("-heartbeat").notifying(controllers.clone()).notifying(forwarding.clone()));
     let source = MetadataSource {
         node_id: config.node_id,
         cluster_id: config.cluster_id.clone(),
-        controllers: config.controllers.clone(),
+        controllers: addresses,
         security: login,
         metadata_versions: supported_metadata_versions(&config.properties),
         heartbeats,
     };
-    (NodeLinks { controllers, forwarding, brokers }, source)
+    (NodeLinks { controllers, forwarding, brokers }, source, voters)
 }
 
 /// Spawns a task whose error or panic is fatal for the broker.

@@ -10,7 +10,8 @@
 mod selector;
 
 use crate::{
-    controller_link::ControllerLink, event::ReplicaEvent, failure::BrokerFailure, partition::context::monotonic_now,
+    controller_addresses::ControllerAddresses, controller_link::ControllerLink, event::ReplicaEvent,
+    failure::BrokerFailure, partition::context::monotonic_now,
 };
 use bytes::Bytes;
 use client::{ClientError, Connection, ConnectionOptions};
@@ -30,7 +31,14 @@ use runtime::{
     time::{self, Instant},
 };
 use selector::ControllerSelector;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+    time::Duration,
+};
 
 /// The maximum time for which a controller holds a fetch when it has no new records.
 const MAX_WAIT: Duration = Duration::from_millis(500);
@@ -38,6 +46,8 @@ const MAX_WAIT: Duration = Duration::from_millis(500);
 const RESPONSE_GRACE: Duration = Duration::from_millis(700);
 /// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// How long a response waits for the image that ended its wait.
+const PUBLICATION_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The maximum bytes of records per fetch.
 const BYTES_MAX: i32 = 4 << 20;
 
@@ -45,6 +55,8 @@ const BYTES_MAX: i32 = 4 << 20;
 #[derive(Clone)]
 pub struct MetadataCache {
     image: Arc<watch::Sender<Arc<Image>>>,
+    /// The offset of the latest image that the replicas have been given, which readers may not see yet.
+    announced: Arc<AtomicI64>,
 }
 
 /// The controllers to fetch metadata from, and the identity of the fetching broker.
@@ -53,8 +65,8 @@ pub struct MetadataSource {
     pub node_id: BrokerId,
     /// The broker's cluster id. A controller of another cluster rejects the fetch.
     pub cluster_id: String,
-    /// The address of every controller, as `host:port`.
-    pub controllers: BTreeMap<BrokerId, String>,
+    /// The addresses of the controllers, which the links discover.
+    pub controllers: Arc<ControllerAddresses>,
     /// TLS and SASL for the controller listener; `None` for `PLAINTEXT`.
     pub security: Option<Arc<security::ClientSecurity>>,
     /// The levels of `metadata.version` that this broker supports.
@@ -84,7 +96,7 @@ enum MetadataFetchError {
 impl MetadataCache {
     /// Creates a cache with an empty image.
     pub fn new() -> Self {
-        Self { image: Arc::new(watch::channel(Arc::default()).0) }
+        Self { image: Arc::new(watch::channel(Arc::default()).0), announced: Arc::new(AtomicI64::new(i64::MIN)) }
     }
 
     /// Returns the latest image.
@@ -98,10 +110,23 @@ impl MetadataCache {
     }
 
     /// Waits until the image satisfies `condition`. Returns false if the deadline passes first.
-    pub async fn wait_until(&self, deadline: Instant, mut condition: impl FnMut(&Image) -> bool) -> bool {
-        let mut images = self.image.subscribe();
-        let found = images.wait_for(|image| condition(image));
-        matches!(time::timeout_at(deadline, found).await, Ok(Ok(_)))
+    pub async fn wait_until(&self, deadline: Instant, condition: impl FnMut(&Image) -> bool) -> bool {
+        time::timeout_at(deadline, self.wait_for(condition)).await.is_ok()
+    }
+
+    /// Like [`Self::wait_until`], without a deadline.
+    pub async fn wait_for(&self, mut condition: impl FnMut(&Image) -> bool) {
+        // The wait cannot fail, because this cache holds the sender.
+        let _ = self.image.subscribe().wait_for(|image| condition(image)).await;
+    }
+
+    /// Waits until readers see every change that the replicas have acted on. A request that such a change has woken on
+    /// another thread would otherwise explain its error by the previous image.
+    pub async fn await_publication(&self) {
+        let announced = MetadataOffset(self.announced.load(Ordering::Acquire));
+        if self.image().offset() < announced {
+            self.wait_until(time::now() + PUBLICATION_WAIT_MAX, |image| image.offset() >= announced).await;
+        }
     }
 
     /// Replaces the image. Panics if the new image is older than the current one.
@@ -124,7 +149,10 @@ impl MetadataCache {
         mut publish: impl FnMut(&Image, &MetadataChanges) + Send,
         shutdown: Shutdown,
     ) -> Result<(), BrokerFailure> {
-        let ids = source.controllers.keys().copied().collect();
+        let ids = runtime::select! {
+            known = source.controllers.at_least_one() => known.into_keys().collect(),
+            () = shutdown.requested() => return Ok(()),
+        };
         let mut selector = ControllerSelector::new(ids, rand::next(), monotonic_now());
         let mut connections = BTreeMap::new();
         // The timeouts include the round trip only after every controller has failed, so failover from one unresponsive
@@ -132,9 +160,12 @@ impl MetadataCache {
         let mut round_trip = Duration::ZERO;
         while !shutdown.is_requested() {
             round_trip = round_trip.min(source.heartbeats.round_trip());
+            let known = source.controllers.known();
+            connections.retain(|id, _| known.contains_key(id));
+            selector.set_controllers(known.keys().copied().collect());
             let target = selector.target();
             let response = runtime::select! {
-                response = self.fetch(&source, &mut connections, target, round_trip) => response,
+                response = self.fetch(&source, &mut connections, (target, &known[&target]), round_trip) => response,
                 () = shutdown.requested() => break,
             };
             if buggify!("late-metadata-apply") {
@@ -174,7 +205,7 @@ impl MetadataCache {
         &self,
         source: &MetadataSource,
         connections: &mut BTreeMap<BrokerId, Connection>,
-        target: BrokerId,
+        (target, address): (BrokerId, &str),
         round_trip: Duration,
     ) -> Result<MetadataFetchResponse, MetadataFetchError> {
         if connections.get(&target).is_none_or(Connection::is_closed) {
@@ -188,7 +219,7 @@ impl MetadataCache {
                 broker: None,
                 is_observed: false,
             };
-            let connection = Connection::connect(&source.controllers[&target], options).await?;
+            let connection = Connection::connect(address, options).await?;
             connections.insert(target, connection);
         }
         let position = self.image().history().position();
@@ -222,6 +253,7 @@ impl MetadataCache {
             None => from_records(&before, response.first, &response.records, supported)?,
         };
         let Some((image, changes)) = next else { return Ok((leader, false)) };
+        self.announced.store(image.offset().0, Ordering::Release);
         publish(&image, &changes);
         self.replace(image);
         Ok((leader, true))

@@ -34,6 +34,7 @@ mod features;
 mod groups;
 mod leaders;
 mod log_dirs;
+mod quorum;
 mod quotas;
 mod reassignment;
 mod scram;
@@ -50,6 +51,7 @@ pub use groups::{
 };
 pub use leaders::LeaderResults;
 pub use log_dirs::LogDirDescription;
+pub use quorum::{QuorumDescription, QuorumReplica, VoterEndpoint};
 pub use quotas::{ClientQuota, QuotaMatch};
 pub use reassignment::{ElectionType, Reassignment};
 pub use scram::{ScramCredentialChange, ScramCredentialInfo};
@@ -80,6 +82,10 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The partition limit of one DescribeTopicPartitions response. Kafka's tools request the same limit.
 const PARTITIONS_PER_PAGE: i32 = 2000;
+
+/// The endpoint types of DescribeCluster (KIP-919).
+const BROKER_ENDPOINTS: i8 = 1;
+pub(crate) const CONTROLLER_ENDPOINTS: i8 = 2;
 
 /// The first version of DeleteTopics that identifies each topic by a struct with a name or an id.
 const NAMES_OR_IDS_MIN_VERSION: i16 = 6;
@@ -264,7 +270,8 @@ impl Admin {
     /// # Errors
     /// When no broker responds, or the broker returns an error.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
-        let request = DescribeClusterRequest::default().with_include_fenced_brokers(false);
+        let endpoint_type = if self.cluster.is_of_controllers() { CONTROLLER_ENDPOINTS } else { BROKER_ENDPOINTS };
+        let request = DescribeClusterRequest::default().with_endpoint_type(endpoint_type);
         let response = self.call(&request, time::now() + self.timeout).await?;
         ClientError::check(response.error_code, response.error_message.as_deref())?;
         Ok(ClusterDescription::from_wire(&response))

@@ -38,6 +38,9 @@ const CONNECT_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 pub struct ClusterOptions {
     /// The bootstrap brokers, each as `host:port`. One reachable broker is enough.
     pub bootstrap: Vec<String>,
+    /// Whether those are controllers instead (`bootstrap.controllers`, KIP-919). They serve only the admin calls for the
+    /// quorum, features, configs, ACLs and reassignments.
+    pub are_controllers: bool,
     /// The options for each connection.
     pub connection: ConnectionOptions,
     /// The rack of the client (`client.rack`). If the brokers have a `replica.selector.class`, a consumer fetches from
@@ -66,6 +69,7 @@ impl ClusterOptions {
     pub fn new<S: Into<String>>(bootstrap: impl IntoIterator<Item = S>) -> Self {
         Self {
             bootstrap: bootstrap.into_iter().map(Into::into).collect(),
+            are_controllers: false,
             connection: ConnectionOptions::default(),
             rack: None,
             metadata_age_max: Duration::from_secs(300),
@@ -161,6 +165,11 @@ impl Cluster {
     /// Returns the options with which the client was created.
     pub(crate) fn options(&self) -> &ClusterOptions {
         &self.handle.shared.options
+    }
+
+    /// Returns [`ClusterOptions::are_controllers`]. The metadata then has the controllers in place of the brokers.
+    pub(crate) fn is_of_controllers(&self) -> bool {
+        self.handle.shared.options.are_controllers
     }
 
     /// Returns a snapshot of the cached metadata.

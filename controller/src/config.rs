@@ -1,6 +1,6 @@
 //! The static configuration of a controller, read at startup.
 
-use crate::raft::QuorumOptions;
+use crate::raft::{DynamicQuorumConfig, QuorumOptions};
 use metadata::{config::Properties, record::Record};
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -18,10 +18,13 @@ pub struct ControllerConfig {
     pub listener: String,
     /// The name and the `host:port` of each further listener in `controller.listener.names`.
     pub other_listeners: Vec<(String, String)>,
-    /// The records with which this controller starts a new cluster: the users of `storage format --add-scram`.
+    /// The records with which this controller starts a new cluster: the features and users of `storage format`.
     pub bootstrap_records: Vec<Record>,
-    /// `controller.quorum.voters`: the `host:port` of every controller, including this node.
+    /// `controller.quorum.voters`: the `host:port` of every controller, including this node. Empty if the quorum is
+    /// dynamic.
     pub voters: BTreeMap<BrokerId, String>,
+    /// This controller's identity and first contacts in a dynamic quorum.
+    pub dynamic: DynamicQuorumConfig,
     /// This node's static configuration.
     pub properties: Arc<Properties>,
     /// `broker.session.timeout.ms`: the time without a heartbeat after which a broker is fenced.
@@ -62,7 +65,9 @@ impl ControllerConfig {
             balance.then(|| Duration::from_secs(properties.unsigned("leader.imbalance.check.interval.seconds")));
         let bytes = |name: &str| usize::try_from(properties.unsigned(name)).unwrap_or(usize::MAX);
         let snapshot_bytes = bytes("metadata.log.max.record.bytes.between.snapshots");
-        let mut quorum = QuorumOptions { snapshot_bytes, ..QuorumOptions::default() };
+        let defaults = QuorumOptions::default();
+        let mut quorum =
+            QuorumOptions { snapshot_bytes, recent_bytes: defaults.recent_bytes.min(snapshot_bytes), ..defaults };
         if !properties.has_fast_failover() {
             // A follower waits for the leader's lease and then for its own timeout, each up to one election timeout.
             quorum = quorum.with_election_timeout(millis("controller.quorum.fetch.timeout.ms") / 2);
@@ -77,6 +82,7 @@ impl ControllerConfig {
             other_listeners: Vec::new(),
             bootstrap_records: Vec::new(),
             voters,
+            dynamic: DynamicQuorumConfig::default(),
             broker_session_timeout: millis("broker.session.timeout.ms"),
             inter_broker_listener: inter_broker_listener.unwrap_or_default(),
             quorum_timeout: millis("controller.quorum.fetch.timeout.ms"),

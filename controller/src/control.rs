@@ -77,7 +77,7 @@ pub struct ControllerState {
     term_id: Option<TermId>,
     /// Becomes the cluster secret, unless the cluster has one.
     secret: Option<ClusterSecret>,
-    /// The users that a new cluster starts with.
+    /// The features and the users that a new cluster starts with.
     bootstrap_records: Vec<Record>,
 }
 
@@ -101,7 +101,7 @@ impl ControllerState {
         self.term_id = Some(term_id);
     }
 
-    /// Sets the random bytes for a cluster without a secret, and the records that follow the features in a new cluster.
+    /// Sets the random bytes for a cluster without a secret, and the features and users of a new cluster.
     pub fn with_bootstrap(self, secret: ClusterSecret, bootstrap_records: Vec<Record>) -> Self {
         Self { secret: Some(secret), bootstrap_records, ..self }
     }

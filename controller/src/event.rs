@@ -1,15 +1,22 @@
 //! Events that a controller emits for the simulator's trace and invariant checks.
 
 use metadata::record::Record;
-use protocol::ids::{BrokerId, MetadataOffset};
+use protocol::ids::{BrokerId, DirectoryId, MetadataOffset};
 use runtime::observe::{Digest, Event};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// A change in a controller's role, its applied metadata or its view of broker liveness.
 #[derive(Clone, Debug)]
 pub enum ControllerEvent {
     /// This controller became a voter, either at startup or after catching up.
     Voting,
+    /// This controller applied an entry that lists the members of a dynamic quorum.
+    VotersCommitted {
+        /// The index of the entry in the Raft log.
+        index: u64,
+        /// The metadata directory of each voter.
+        voters: BTreeMap<BrokerId, DirectoryId>,
+    },
     /// This controller became the active controller: it is the Raft leader and has applied all entries of earlier
     /// terms.
     Activated {
@@ -48,6 +55,7 @@ impl Event for ControllerEvent {
     fn kind(&self) -> &'static str {
         match self {
             Self::Voting => "controller-voting",
+            Self::VotersCommitted { .. } => "voters-committed",
             Self::Activated { .. } => "controller-activated",
             Self::Resigned { .. } => "controller-resigned",
             Self::Applied { .. } => "record-applied",
@@ -59,6 +67,10 @@ impl Event for ControllerEvent {
     fn digest(&self, into: &mut Digest) {
         match self {
             Self::Voting => {}
+            Self::VotersCommitted { index, voters } => {
+                into.u64(*index);
+                voters.keys().for_each(|id| into.i64(i64::from(id.0)));
+            }
             Self::Activated { term } | Self::Resigned { term } => into.u64(*term),
             Self::Applied { offset, record } => {
                 into.i64(offset.0);

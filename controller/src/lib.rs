@@ -18,7 +18,8 @@ mod report;
 mod server;
 
 pub use config::ControllerConfig;
-pub use raft::{Leadership, LogOpenError, QuorumOptions, RaftStartError};
+pub use raft::{DynamicQuorumConfig, Leadership, LogOpenError, MemberEndpoint, QuorumOptions, RaftStartError};
+pub use requests::address;
 
 use control::{ControllerState, ControllerStateConfig};
 use futures_util::future::BoxFuture;
@@ -121,7 +122,7 @@ impl Controller {
 
     async fn join_quorum(listener: Listener, config: ControllerConfig, disk: Disk) -> Result<Self, ControllerError> {
         let node_id = config.node_id;
-        if !config.voters.contains_key(&node_id) {
+        if !config.voters.is_empty() && !config.voters.contains_key(&node_id) {
             return Err(ControllerError::NotAVoter(node_id));
         }
         let lock = lock(&disk)?;
@@ -131,6 +132,7 @@ impl Controller {
             node_id,
             cluster_id: config.cluster_id.clone(),
             voters: config.voters.clone(),
+            dynamic: config.dynamic.clone(),
             metadata_versions: supported_metadata_versions(&config.properties),
             security: security.add_controller_login().await?,
         };
@@ -269,8 +271,8 @@ async fn secure_listeners(
     let mut listeners = vec![(first, security.add_listener(&config.listener).await?)];
     let is_anonymous = listeners[0].1.protocol == SecurityProtocol::Plaintext;
     // A quorum could never form, because a controller admits only super users until it has caught up.
-    if is_anonymous && config.voters.len() > 1 && Authorizer::new(&config.properties).restricts(&Principal::anonymous())
-    {
+    let has_peers = config.voters.len().max(config.dynamic.initial_voters.len()) != 1;
+    if is_anonymous && has_peers && Authorizer::new(&config.properties).restricts(&Principal::anonymous()) {
         let reason = "lacks User:ANONYMOUS, which nodes are on a PLAINTEXT controller listener: add it";
         return Err(SecurityConfigError { key: "super.users".to_owned(), reason: reason.to_owned() }.into());
     }

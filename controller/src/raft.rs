@@ -6,21 +6,29 @@ mod admission;
 pub mod applied;
 mod background;
 mod backoff;
+mod codec;
+mod configuration;
 mod contact;
+mod description;
 mod log_store;
+mod members;
+mod membership;
 mod network;
 mod parts;
+mod peers;
+mod reconfiguration;
 mod state_machine;
 mod types;
 mod voter;
 
+use crate::control::operations::ControllerFeatures;
 use admission::{Participation, VoterSet};
 use applied::AppliedMetadata;
 use bytes::Bytes;
+use codec::HasMemberships;
 use contact::LeaderContact;
 use log_store::{LogOwner, LogStore};
-use metadata::record::FeatureRange;
-use network::{PeerOptions, Peers, SnapshotMessage};
+use network::{PeerOptions, SnapshotMessage};
 use openraft::{
     Config, ServerState, SnapshotPolicy,
     errors::{ClientWriteError, RaftError},
@@ -30,6 +38,7 @@ use openraft::{
     vote::RaftLeaderId,
 };
 use parts::{MessagePart, Reassembly};
+use peers::Peers;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MetadataOffset},
@@ -37,7 +46,7 @@ use protocol::{
 };
 use runtime::{
     disk::Disk,
-    sync::{Lock, watch},
+    sync::{AsyncMutex, Lock, watch},
     time,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -45,87 +54,18 @@ use state_machine::StateMachine;
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use thiserror::Error;
 use types::{ApplyResult, EncodedBytes, MetadataBatch, RaftTypes, Snapshot};
-use voter::LocalVoter;
+use voter::{LocalVoter, LoggedVoters};
 
+pub use configuration::{DynamicQuorumConfig, QuorumConfig, QuorumOptions};
+pub use description::MemberState;
 pub use log_store::LogOpenError;
+pub use members::{MemberEndpoint, Members, ReplicaKey};
 
 /// The directory of the metadata log, named as in Kafka.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
 
 /// The lock rank of the reassembly buffers. No other lock is taken while this one is held.
 const REASSEMBLY_RANK: u8 = 45;
-
-/// Raft timing, snapshot and log options. The defaults suit a low-latency network.
-#[derive(Clone, Debug)]
-pub struct QuorumOptions {
-    /// The interval between the leader's heartbeats.
-    pub heartbeat_interval: Duration,
-    /// The minimum time without a heartbeat before a follower starts an election.
-    pub election_timeout_min: Duration,
-    /// The maximum time without a heartbeat before a follower starts an election.
-    pub election_timeout_max: Duration,
-    /// The number of entries since the last snapshot that triggers a new snapshot.
-    pub snapshot_entries: u64,
-    /// The bytes of records since the last snapshot that trigger a new snapshot, if reached first.
-    pub snapshot_bytes: usize,
-    /// The number of entries retained after a snapshot covers them, for slightly lagging followers.
-    pub retained_entries: u64,
-    /// The size in bytes at which a log segment rolls.
-    pub segment_bytes: u64,
-    /// The bytes of records retained after a snapshot covers them, for slightly lagging brokers.
-    pub recent_bytes: usize,
-}
-
-impl Default for QuorumOptions {
-    fn default() -> Self {
-        Self {
-            heartbeat_interval: Duration::from_millis(80),
-            election_timeout_min: Duration::from_millis(250),
-            election_timeout_max: Duration::from_millis(500),
-            snapshot_entries: 5_000,
-            snapshot_bytes: 20 << 20,
-            retained_entries: 1_000,
-            segment_bytes: 8 << 20,
-            recent_bytes: 8 << 20,
-        }
-    }
-}
-
-impl QuorumOptions {
-    /// Sets the election timeout to the range from half of `timeout` to `timeout`, and the heartbeat interval to a
-    /// sixth of `timeout`.
-    #[must_use]
-    pub fn with_election_timeout(self, timeout: Duration) -> Self {
-        let timeout = timeout.max(Duration::from_millis(12));
-        Self {
-            heartbeat_interval: timeout / 6,
-            election_timeout_min: timeout / 2,
-            election_timeout_max: timeout,
-            ..self
-        }
-    }
-}
-
-/// This controller's identity and the configured voters.
-#[derive(Clone, Debug)]
-pub struct QuorumConfig {
-    /// This controller's `node.id`.
-    pub node_id: BrokerId,
-    /// The configured `cluster.id`.
-    pub cluster_id: String,
-    /// The `host:port` of each voter in `controller.quorum.voters`, including this node.
-    pub voters: BTreeMap<BrokerId, String>,
-    /// The range of `metadata.version` levels that this node supports.
-    pub metadata_versions: FeatureRange,
-    /// TLS and SASL for connections to the other voters; `None` for `PLAINTEXT`.
-    pub security: Option<Arc<security::ClientSecurity>>,
-}
-
-impl QuorumConfig {
-    fn voter_set(&self) -> VoterSet {
-        VoterSet(self.voters.keys().copied().collect())
-    }
-}
 
 /// An error that prevents Raft from starting.
 #[derive(Debug, Error)]
@@ -159,6 +99,15 @@ pub enum RaftStartError {
          only after /readyz returns ok"
     )]
     VotersRemovedEarly {
+        /// The voter set stored on disk.
+        stored: VoterSet,
+    },
+    /// The log is that of a static quorum, and the configuration that of a dynamic one.
+    #[error(
+        "controller.quorum.voters is missing, but the quorum is static: list the controllers {stored} in it. You can \
+         remove it after `gregor quorum upgrade`"
+    )]
+    VotersMissing {
         /// The voter set stored on disk.
         stored: VoterSet,
     },
@@ -207,26 +156,6 @@ pub struct Leadership {
     pub is_leader: bool,
 }
 
-/// The leader's view of the quorum. Offsets are Raft log indexes; each entry is a batch of records.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QuorumState {
-    /// The leader's term.
-    pub term: u64,
-    /// The index after the last committed entry.
-    pub committed_end: i64,
-    /// The replication state of each voter, including the leader.
-    pub voters: BTreeMap<BrokerId, VoterState>,
-}
-
-/// The leader's view of one voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct VoterState {
-    /// The index after the last entry that the voter is known to have.
-    pub log_end: i64,
-    /// The time since the voter last responded, or `None` if it never has.
-    pub since_contact: Option<Duration>,
-}
-
 /// A subscription to leadership changes.
 pub struct LeadershipWatch(watch::Receiver<RaftServerMetrics<RaftTypes>>);
 
@@ -257,6 +186,8 @@ pub struct Raft {
     peers: Peers,
     reassembly: Arc<Lock<Reassembly>>,
     contact: Arc<LeaderContact>,
+    /// Held while the leader changes the members.
+    change: Arc<AsyncMutex<()>>,
     quorum: Arc<QuorumConfig>,
     options: Arc<QuorumOptions>,
 }
@@ -271,37 +202,51 @@ impl Raft {
         let log = LogStore::open(disk, DIRECTORY, &identity, options.segment_bytes).await?;
         let machine = StateMachine::open(disk, DIRECTORY, options.recent_bytes, quorum.metadata_versions);
         let machine = machine.map_err(RaftStartError::Snapshot)?;
-        let (in_log, in_snapshot) =
-            (log.replace_voters(&quorum.voter_set()), machine.replace_voters(&quorum.voter_set()));
-        let stores = (log.clone(), machine.applied().clone());
-        let voter = Arc::new(LocalVoter::open(disk, &quorum, stores, in_log.or(in_snapshot))?);
+        let (quorum, stores) = (Arc::new(quorum), (log.clone(), machine.applied().clone()));
+        let voter = Arc::new(LocalVoter::open(disk, quorum.clone(), stores, override_voters(&log, &machine, &quorum))?);
         let peers = PeerOptions {
             node_id: quorum.node_id,
             cluster_id: quorum.cluster_id.clone(),
             peer_timeout: options.election_timeout_max,
             security: quorum.security.clone(),
         };
-        let peers = Peers::new(peers, &quorum.voters, &voter);
-        let config = Config { enable_elect: voter.is_voting(), ..config(&quorum, &options) };
+        let peers = Peers::new(peers, voter.clone());
+        let config = Config { enable_elect: voter.is_voting() && !voter.is_dynamic(), ..config(&quorum, &options) };
         let config = config.validate().map_err(|error| RaftStartError::Options(error.to_string()))?;
         let raft = openraft::Raft::new(quorum.node_id, Arc::new(config), peers.clone(), log.clone(), machine.clone())
             .await
             .map_err(|error| RaftStartError::Raft(error.to_string()))?;
+        voter.server.get_or_init(|| raft.server_metrics());
         if let Err(error) = voter.begin_change().await {
             // The startup error is more useful than a shutdown error.
             let _ = raft.shutdown().await;
             return Err(error);
         }
         let reassembly = Arc::new(Lock::new(REASSEMBLY_RANK, Reassembly::default()));
-        let (contact, quorum, options) = (Arc::default(), Arc::new(quorum), Arc::new(options));
-        Ok(Self { raft, machine, log, voter, peers, reassembly, contact, quorum, options })
+        let (contact, change, options) = (Arc::default(), Arc::new(AsyncMutex::new(())), Arc::new(options));
+        Ok(Self { raft, machine, log, voter, peers, reassembly, contact, change, quorum, options })
     }
 
-    /// Queries the `metadata.version` range that each other voter supports. `None` marks a voter that does not respond.
-    pub async fn metadata_versions_of_peers(&self) -> BTreeMap<BrokerId, Option<FeatureRange>> {
-        let statuses = self.peers.statuses().await;
-        let others = self.quorum.voters.keys().filter(|id| **id != self.quorum.node_id);
-        others.map(|id| (*id, statuses.get(id).map(|status| status.metadata_versions))).collect()
+    /// Returns the voters and the observers, as far as this controller knows them.
+    pub fn members(&self) -> Members {
+        self.voter.members()
+    }
+
+    /// Returns whether this controller is among them.
+    pub fn is_member(&self) -> bool {
+        self.members().get(self.quorum.key()).is_some()
+    }
+
+    /// Queries the features that each other voter supports, and each observer that responds. `None` marks a voter that
+    /// does not.
+    pub async fn features_of_peers(&self) -> BTreeMap<BrokerId, Option<ControllerFeatures>> {
+        let members = self.members();
+        let voters = members.voters().0.into_iter().filter(|id| *id != self.quorum.node_id).map(|id| (id, None));
+        let responses = self.peers.statuses(&members).await.into_iter().map(|(id, status)| {
+            let has_dynamic_quorum = status.supports_dynamic_quorum();
+            (id, Some(ControllerFeatures { metadata_versions: status.metadata_versions, has_dynamic_quorum }))
+        });
+        voters.chain(responses).collect()
     }
 
     /// Returns whether this controller votes. It does not while it catches up after starting with an empty disk or a
@@ -332,36 +277,12 @@ impl Raft {
 
     /// Returns whether a majority acknowledged this leader within `age`. If not, a new leader may have been elected.
     pub fn quorum_acked_within(&self, age: Duration) -> bool {
-        if self.quorum.voters.len() == 1 {
+        if self.members().voters().0.iter().eq([&self.quorum.node_id]) {
             return true;
         }
         let metrics = self.raft.metrics();
         let acked = metrics.borrow().last_quorum_acked;
         acked.is_some_and(|acked| acked.into_inner().elapsed() <= age)
-    }
-
-    /// Returns the quorum's replication state, or `None` if this controller is not the leader.
-    pub fn describe(&self) -> Option<QuorumState> {
-        let end = |index: Option<u64>| index.map_or(0, |index| i64::try_from(index).unwrap_or(i64::MAX - 1) + 1);
-        let metrics = self.raft.metrics().borrow().clone();
-        if metrics.state != ServerState::Leader {
-            return None;
-        }
-        let (replication, heartbeat) = (metrics.replication.unwrap_or_default(), metrics.heartbeat.unwrap_or_default());
-        let member = |id: &BrokerId| {
-            if *id == self.quorum.node_id {
-                return VoterState { log_end: end(metrics.last_log_index), since_contact: Some(Duration::ZERO) };
-            }
-            let matched = replication.get(id).and_then(|matched| matched.as_ref().map(|log_id| log_id.index));
-            let since_contact =
-                heartbeat.get(id).copied().flatten().map(|since_contact| since_contact.into_inner().elapsed());
-            VoterState { log_end: end(matched), since_contact }
-        };
-        Some(QuorumState {
-            term: metrics.vote.leader_id.term(),
-            committed_end: end(metrics.local_committed.as_ref().map(|log_id| log_id.index)),
-            voters: self.quorum.voters.keys().map(|id| (*id, member(id))).collect(),
-        })
     }
 
     /// Returns the reason if Raft has failed, for example on a log I/O error.
@@ -438,11 +359,15 @@ impl Raft {
                 let _ = self.voter.check_peer(&decode(&body)?);
                 response::<_, ErrorCode>(Ok(self.voter.status()))
             }
+            RaftMessageType::Join => {
+                let joined = Box::pin(self.on_join(decode(&body)?)).await;
+                response::<_, ErrorCode>(Ok(joined.map_err(|error| error.to_string())))
+            }
             RaftMessageType::Vote => response(self.raft.vote(self.admit_candidate(&body).await?).await),
             RaftMessageType::PreVote => response(self.raft.pre_vote(self.admit_candidate(&body).await?).await),
             RaftMessageType::AppendEntries => {
                 self.require(|participation| participation != Participation::Discovering)?;
-                let request: AppendEntriesRequest<RaftTypes> = decode(&body)?;
+                let request: AppendEntriesRequest<RaftTypes> = decode_with_members(&body)?;
                 let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
                 self.voter.check_entries(&request.vote, ids).map_err(diverged)?;
                 response(self.append_entries(request).await)
@@ -453,7 +378,7 @@ impl Raft {
             }
             RaftMessageType::Snapshot => {
                 self.require(|participation| participation != Participation::Discovering)?;
-                let SnapshotMessage { vote, meta, image } = decode(&body)?;
+                let SnapshotMessage { vote, meta, image } = decode_with_members(&body)?;
                 self.voter.check_entries(&vote, meta.last_log_id.into_iter()).map_err(diverged)?;
                 response(self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: image.0 }).await)
             }
@@ -467,9 +392,6 @@ impl Raft {
         }
         self.require(|participation| participation != Participation::Discovering)?;
         let part: MessagePart = decode(&body)?;
-        if !self.quorum.voters.contains_key(&part.sender) {
-            return Err(ErrorCode::InvalidRequest);
-        }
         self.reassembly.lock().add(part)
     }
 
@@ -487,7 +409,7 @@ impl Raft {
         if allows(*self.voter.participation.borrow()) { Ok(()) } else { Err(ErrorCode::BrokerNotAvailable) }
     }
 
-    /// If this controller is the leader, transfers leadership to the most up-to-date follower and waits up to one
+    /// If this controller is the leader, transfers leadership to the most up-to-date voter and waits up to one
     /// election timeout for the transfer.
     pub async fn transfer_leadership(&self) {
         let mut watch = self.leadership();
@@ -495,7 +417,8 @@ impl Raft {
             return;
         }
         let replication = self.raft.metrics().borrow().replication.clone().unwrap_or_default();
-        let others = replication.into_iter().filter(|(id, _)| *id != self.quorum.node_id);
+        let voters = self.members().voters().0;
+        let others = replication.into_iter().filter(|(id, _)| *id != self.quorum.node_id && voters.contains(id));
         let Some((successor, _)) = others.max_by_key(|(_, matched)| matched.as_ref().map(|log_id| log_id.index)) else {
             return;
         };
@@ -566,11 +489,33 @@ fn commit_error(error: ClientWriteError<RaftTypes>, term: u64) -> CommitError {
     }
 }
 
+/// Makes the log and the snapshot of a static quorum list its configured voters, and returns what they stored. If the
+/// quorum has become dynamic, its static part gets the voters that it had then.
+fn override_voters(log: &LogStore, machine: &StateMachine, quorum: &QuorumConfig) -> LoggedVoters {
+    let stored: Vec<_> = log.memberships().into_iter().chain(machine.first_membership()).collect();
+    let voters_of = |membership: &types::Membership| VoterSet(membership.voter_ids().collect());
+    let first_dynamic = stored.iter().find(|membership| types::is_dynamic(membership)).map(voters_of);
+    let voters = first_dynamic.clone().unwrap_or_else(|| quorum.voter_set());
+    log.replace_voters(&voters);
+    machine.replace_voters(&voters);
+    match (first_dynamic, stored.first()) {
+        (Some(_), _) => LoggedVoters::Dynamic,
+        (None, Some(membership)) => LoggedVoters::Static(voters_of(membership)),
+        (None, None) => LoggedVoters::None,
+    }
+}
+
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorCode> {
-    postcard::from_bytes(body).map_err(|error| {
-        tracing::warn!(%error, "cannot decode Raft message");
-        ErrorCode::InvalidRequest
-    })
+    postcard::from_bytes(body).map_err(undecodable)
+}
+
+fn decode_with_members<T: HasMemberships>(body: &[u8]) -> Result<T, ErrorCode> {
+    codec::decode(body).map_err(undecodable)
+}
+
+fn undecodable(error: postcard::Error) -> ErrorCode {
+    tracing::warn!(%error, "cannot decode Raft message");
+    ErrorCode::InvalidRequest
 }
 
 fn response<A: Serialize, E: std::fmt::Display>(response: Result<A, E>) -> Result<Bytes, ErrorCode> {

@@ -197,8 +197,11 @@ pub struct Ledger {
     images: BTreeMap<MetadataOffset, Image>,
     /// What the restores of the quorum have rolled back, or `None` if there was none.
     rollback: Option<quorum::Rollback>,
-    /// The controllers that have not caught up since they lost their disks or the voters changed.
+    /// The controllers that have not caught up since they lost their disks or the voters changed, and those that a
+    /// dynamic quorum has removed.
     pub catching_up: BTreeSet<BrokerId>,
+    /// The latest voters that a dynamic quorum has committed, with the index of their Raft entry.
+    committed_voters: Option<(u64, BTreeSet<BrokerId>)>,
     /// The number of faults started, by kind.
     pub faults: BTreeMap<&'static str, u64>,
     /// For each topic, the number of times that the leadership of a partition moved to a different broker.

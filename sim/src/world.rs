@@ -11,7 +11,7 @@ use crate::{
     world::nodes::{CLIENT_PORT, NodeSetup, node_address},
 };
 use metadata::config::Properties;
-use node::{Node, NodeError};
+use node::{FormatOptions, Node, NodeError};
 use protocol::{
     api::ApiKey,
     ids::{BrokerId, ClusterUuid},
@@ -39,6 +39,7 @@ mod clients;
 mod clocks;
 mod corruption;
 mod disks;
+mod dynamic_quorum;
 pub mod faults;
 mod file_corruption;
 mod file_kinds;
@@ -112,6 +113,7 @@ pub struct SimCluster {
     faults_started: u32,
     /// The controllers that have been removed from `controller.quorum.voters`.
     removed_voters: BTreeSet<i32>,
+    dynamic_quorum: dynamic_quorum::DynamicQuorum,
     lost: BTreeSet<BrokerId>,
     /// The user's service, whose messages the conditions of the timeline then count.
     pub external: Option<Arc<dyn ExternalService>>,
@@ -227,7 +229,7 @@ impl SimCluster {
         if !self.has_role(id) || self.hosts[&id].running {
             return;
         }
-        let node = self.configure(id);
+        let (node, format) = (self.configure(id), self.format_options(id));
         let host = self.hosts.get_mut(&id).expect("a node with a role has a host");
         let (trigger, shutdown) = sync::shutdown();
         (host.running, host.paused, host.stop) = (true, false, Some(trigger));
@@ -235,7 +237,7 @@ impl SimCluster {
         host.exit_error = Arc::default();
         let (exited, exit_error) = (Arc::clone(&self.exited), Arc::clone(&host.exit_error));
         simulation::start(host.node, async move {
-            if let Err(error) = serve(node, shutdown).await {
+            if let Err(error) = serve(node, format, shutdown).await {
                 tracing::error!(%error, "node {id} exited with an error");
                 exit_error.get_or_init(|| error);
                 exited.notify_one();
@@ -394,6 +396,7 @@ impl SimCluster {
         let (host, log_disks) = (&self.hosts[&id], self.present_log_disks(id));
         let setup = NodeSetup {
             voters: self.voters(),
+            auto_join: self.is_joining(id),
             metadata_directory: host.metadata_disk.root(),
             log_directories: log_disks.iter().map(disk::SimDisk::root).collect(),
         };
@@ -407,8 +410,8 @@ impl SimCluster {
 }
 
 /// The main function of a simulated process. Like `gregor server --container`, it formats new disks before it starts.
-async fn serve(node: Node, shutdown: sync::Shutdown) -> Result<(), NodeError> {
-    node.format(&cluster_id(), true, &[]).await?;
+async fn serve(node: Node, format: FormatOptions, shutdown: sync::Shutdown) -> Result<(), NodeError> {
+    node.format(&cluster_id(), &format).await?;
     node.start().await?.run_until(shutdown.requested(), |_| ()).await
 }
 

@@ -4,9 +4,9 @@ use super::{
     Services,
     context::{HandlerResult, RequestContext},
 };
-use metadata::image::supported_features;
+use metadata::image::reported_features;
 use protocol::{
-    api::{FinalizedFeatures, Plane, api_versions_response, validate_client_software},
+    api::{Plane, api_versions_response, validate_client_software},
     messages::{ApiVersionsRequest, ApiVersionsResponse},
 };
 use std::sync::Arc;
@@ -19,7 +19,6 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 }
 
 /// Returns the response, also before authentication. An invalid client software name or version gets `INVALID_REQUEST`.
-/// The finalized features epoch is the offset of the metadata that they were read from, as in Kafka.
 pub(crate) fn api_versions_for(
     services: &Services,
     plane: Plane,
@@ -29,10 +28,7 @@ pub(crate) fn api_versions_for(
     if let Err(error) = validate_client_software(version, request) {
         return ApiVersionsResponse::default().with_error_code(error.code());
     }
-    let image = services.metadata.image();
-    let finalized = FinalizedFeatures {
-        epoch: image.offset().0 - 1,
-        levels: image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect(),
-    };
-    api_versions_response(version, plane, &finalized, &supported_features(services.server_config.metadata_versions))
+    let (finalized, supported) =
+        reported_features(&services.metadata.image(), services.server_config.metadata_versions);
+    api_versions_response(version, plane, &finalized, &supported)
 }

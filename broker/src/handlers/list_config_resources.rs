@@ -3,7 +3,6 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
     view::{ClusterView, text},
 };
 use metadata::record;
@@ -14,6 +13,7 @@ use protocol::{
     },
 };
 use requests::authorizer::{AclOperation, Resource};
+use requests::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use std::sync::Arc;
 
 /// Returns the resource types that a version supports (`ListConfigResourcesRequest.supportedResourceTypes`).

@@ -38,6 +38,12 @@ impl ControllerSelector {
         Self { controllers, current, last_probed: current, failures: 0, idle_since: now }
     }
 
+    /// Replaces the controllers, of which there must be one. The target stays if it is among them.
+    pub(super) fn set_controllers(&mut self, controllers: Vec<BrokerId>) {
+        self.current = controllers.iter().position(|id| *id == self.target()).unwrap_or(0);
+        self.controllers = controllers;
+    }
+
     /// Returns the controller to fetch from.
     pub(super) fn target(&self) -> BrokerId {
         self.controllers[self.current]
@@ -123,6 +129,16 @@ mod tests {
         assert_eq!(selector.target(), BrokerId(1));
         selector.on_response(None, false, MonotonicMillis(1_000));
         assert_eq!(selector.target(), BrokerId(2));
+    }
+
+    #[test]
+    fn selector_leaves_target_only_when_it_is_removed() {
+        let mut selector = selector();
+        selector.on_response(Some(BrokerId(3)), true, MonotonicMillis(0));
+        selector.set_controllers(vec![BrokerId(2), BrokerId(3)]);
+        assert_eq!(selector.target(), BrokerId(3));
+        selector.set_controllers(vec![BrokerId(4)]);
+        assert_eq!(selector.target(), BrokerId(4));
     }
 
     #[test]

@@ -19,6 +19,23 @@ impl ReplicaManager {
             .max_by_key(|checkpoint| (checkpoint.next_producer_id, checkpoint.position.offset))
     }
 
+    /// Returns the text of a file that the broker can do without, from each log directory in which it is readable.
+    pub(crate) fn read_hints(&self, file: &str) -> impl Iterator<Item = String> {
+        let files = self.live_directories().filter_map(move |(_, directory)| directory.disk.read(file).ok());
+        files.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Writes such a file into each log directory.
+    pub(crate) async fn write_hints(&self, file: &'static str, text: &str) {
+        let disks: Vec<_> =
+            self.live_directories().map(|(number, directory)| (number, directory.disk.clone())).collect();
+        let writes = disks.into_iter().map(|(number, disk)| async move {
+            let written = disk.write_atomically(file, text.as_bytes()).await;
+            self.fail_on_error(number, written.map_err(|error| LogError::io("write", file, error)));
+        });
+        futures_util::future::join_all(writes).await;
+    }
+
     /// Rewrites the checkpoint of a directory if the metadata has changed. Does nothing until the metadata contains
     /// this incarnation's registration, because the controller may not have acted on the old checkpoint yet.
     pub(super) async fn write_metadata_checkpoint(&self, number: usize) {

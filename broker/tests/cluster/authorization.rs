@@ -248,16 +248,22 @@ async fn send_cluster_requests(client: &mut Requester) {
     client.send(0, DescribeUserScramCredentialsRequest::default(), denied).await;
     client.send(1, ListConfigResourcesRequest::default(), denied).await;
 
-    let resources = CONFIG_RESOURCES.map(|(kind, name)| {
-        let resource = describe_configs_request::DescribeConfigsResource::default();
-        resource.with_resource_type(kind).with_resource_name(text(name))
-    });
-    client.send(4, DescribeConfigsRequest::default().with_resources(resources.into()), CONFIGS_DENIED).await;
     let topic = alter_replica_log_dirs_request::AlterReplicaLogDirTopic::default().with_name(orders());
     let directory = alter_replica_log_dirs_request::AlterReplicaLogDir::default();
     let directory = directory.with_topics(vec![topic.with_partitions(vec![0])]);
     client.send(2, AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]), denied).await;
 
+    Box::pin(send_admin_requests(client)).await;
+}
+
+/// Sends the requests that both brokers and controllers take from a client.
+async fn send_admin_requests(client: &mut Requester) {
+    let denied = &[CLUSTER_DENIED];
+    let resources = CONFIG_RESOURCES.map(|(kind, name)| {
+        let resource = describe_configs_request::DescribeConfigsResource::default();
+        resource.with_resource_type(kind).with_resource_name(text(name))
+    });
+    client.send(4, DescribeConfigsRequest::default().with_resources(resources.into()), CONFIGS_DENIED).await;
     let request = DescribeAclsRequest::default().with_resource_type_filter(1).with_operation(1).with_permission_type(1);
     client.send(3, request.with_pattern_type_filter(1), denied).await;
     let acl = create_acls_request::AclCreation::default().with_resource_type(2).with_resource_pattern_type(3);
@@ -266,6 +272,31 @@ async fn send_cluster_requests(client: &mut Requester) {
     let filter = delete_acls_request::DeleteAclsFilter::default().with_resource_type_filter(1);
     let filter = filter.with_pattern_type_filter(1).with_operation(1).with_permission_type(1);
     client.send(3, DeleteAclsRequest::default().with_filters(vec![filter]), denied).await;
+    let (configs, incremental) = config_changes();
+    client.send(2, configs, CONFIGS_DENIED).await;
+    client.send(1, incremental, CONFIGS_DENIED).await;
+    client.send(0, AlterPartitionReassignmentsRequest::default(), denied).await;
+    client.send(0, ListPartitionReassignmentsRequest::default(), denied).await;
+    client.send(2, DescribeQuorumRequest::default(), denied).await;
+    client.send(0, AddRaftVoterRequest::default(), denied).await;
+    client.send(0, RemoveRaftVoterRequest::default(), denied).await;
+    client.send(1, UpdateFeaturesRequest::default(), denied).await;
+    client.send(0, UnregisterBrokerRequest::default().with_broker_id(1.into()), denied).await;
+}
+
+fn config_changes() -> (AlterConfigsRequest, IncrementalAlterConfigsRequest) {
+    let resources = CONFIG_RESOURCES.map(|(kind, name)| {
+        let config = alter_configs_request::AlterableConfig::default().with_name(text("retention.ms"));
+        let resource = alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
+        resource.with_resource_name(text(name)).with_configs(vec![config.with_value(Some(text("1")))])
+    });
+    let configs = AlterConfigsRequest::default().with_resources(resources.into());
+    let resources = CONFIG_RESOURCES.map(|(kind, name)| {
+        let config = incremental_alter_configs_request::AlterableConfig::default().with_name(text("retention.ms"));
+        let resource = incremental_alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
+        resource.with_resource_name(text(name)).with_configs(vec![config.with_value(Some(text("1")))])
+    });
+    (configs, IncrementalAlterConfigsRequest::default().with_resources(resources.into()))
 }
 
 async fn forward_requests(broker: &mut Requester, id: TopicId) {
@@ -280,24 +311,17 @@ async fn forward_requests(broker: &mut Requester, id: TopicId) {
     let topic = delete_topics_request::DeleteTopicState::default().with_name(None).with_topic_id(id.0);
     broker.forward(6, delete.with_topics(vec![topic]), &[TOPIC_DENIED]).await;
 
-    let resources = CONFIG_RESOURCES.map(|(kind, name)| {
-        let config = alter_configs_request::AlterableConfig::default().with_name(text("retention.ms"));
-        let resource = alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
-        resource.with_resource_name(text(name)).with_configs(vec![config.with_value(Some(text("1")))])
-    });
-    broker.forward(2, AlterConfigsRequest::default().with_resources(resources.into()), CONFIGS_DENIED).await;
-    let resources = CONFIG_RESOURCES.map(|(kind, name)| {
-        let config = incremental_alter_configs_request::AlterableConfig::default().with_name(text("retention.ms"));
-        let resource = incremental_alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
-        resource.with_resource_name(text(name)).with_configs(vec![config.with_value(Some(text("1")))])
-    });
-    broker.forward(1, IncrementalAlterConfigsRequest::default().with_resources(resources.into()), CONFIGS_DENIED).await;
+    let (configs, incremental) = config_changes();
+    broker.forward(2, configs, CONFIGS_DENIED).await;
+    broker.forward(1, incremental, CONFIGS_DENIED).await;
 
     let denied = &[CLUSTER_DENIED];
     broker.forward(2, ElectLeadersRequest::default(), denied).await;
     broker.forward(0, AlterPartitionReassignmentsRequest::default(), denied).await;
     broker.forward(0, ListPartitionReassignmentsRequest::default(), denied).await;
     broker.forward(2, DescribeQuorumRequest::default(), denied).await;
+    broker.forward(0, AddRaftVoterRequest::default(), denied).await;
+    broker.forward(0, RemoveRaftVoterRequest::default(), denied).await;
     broker.forward(1, UpdateFeaturesRequest::default(), denied).await;
     broker.forward(0, UnregisterBrokerRequest::default().with_broker_id(1.into()), denied).await;
 }
@@ -313,6 +337,7 @@ async fn send_controller_requests(node: &mut Requester) {
     node.send(2, AlterPartitionRequest::default(), denied).await;
     node.send(0, AllocateProducerIdsRequest::default(), denied).await;
     node.send(0, AssignReplicasToDirsRequest::default(), denied).await;
+    Box::pin(send_admin_requests(node)).await;
 
     // A super user in the body of a request must not count.
     let (admin, cluster_id, broker_id) = (|| "User:admin".to_owned(), || CLUSTER.to_owned(), BrokerId(1));

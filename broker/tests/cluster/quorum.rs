@@ -124,7 +124,7 @@ impl QuorumCluster {
         let controllers = self.controllers.clone();
         let (failures, readiness) = (self.failures.clone(), self.readiness.clone());
         let process = async move {
-            node.format(CLUSTER, true, &[]).await?;
+            node.format(CLUSTER, &node::FormatOptions::unless_formatted()).await?;
             let running = node.start().await?;
             controllers.lock().unwrap().extend(running.controller().map(|controller| (id, controller)));
             check_readiness(id, &running, readiness);

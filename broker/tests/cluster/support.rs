@@ -160,7 +160,7 @@ impl Cluster {
         let (trigger, stop) = sync::shutdown();
         host.stop = Some(trigger);
         simulation::start(host.node, async move {
-            for_broker.format(CLUSTER, true, &[]).await.unwrap();
+            for_broker.format(CLUSTER, &node::FormatOptions::unless_formatted()).await.unwrap();
             let roles = NodeRoles { broker: for_broker.roles().unwrap().broker, ..for_controller.roles().unwrap() };
             roles.start().await.unwrap().run_until(stop.requested(), |_| ()).await.unwrap();
         });

@@ -14,7 +14,7 @@ type BoxedStep<'a, T> = Pin<Box<dyn Future<Output = Result<T, ClientError>> + Se
 /// The broker that receives a request.
 #[derive(Clone, Copy)]
 pub(super) enum Destination {
-    /// Each attempt may go to another broker.
+    /// Each attempt may go to another broker. With bootstrap controllers, it goes to the active one.
     AnyBroker,
     /// This broker, which has until the deadline to accept a connection.
     Broker(BrokerId),
@@ -77,6 +77,12 @@ impl Admin {
             let remaining = deadline - time::now();
             let connecting = async {
                 match destination {
+                    Destination::AnyBroker if self.cluster.is_of_controllers() => {
+                        self.cluster.refresh().await?;
+                        let none = || ClientError::NoBroker { last: "the quorum has no active controller".to_owned() };
+                        let active = self.cluster.view().controller().ok_or_else(none)?;
+                        self.connection_to(active, remaining.min(CONNECT_TIMEOUT)).await
+                    }
                     Destination::AnyBroker => self.cluster.any_connection(remaining).await,
                     Destination::Broker(broker) => self.connection_to(broker, remaining).await,
                     Destination::Coordinator(broker) => {

@@ -9,9 +9,11 @@ use super::{RefreshResult, Shared, connection, mismatch};
 use crate::cluster::ConnectionPurpose;
 use crate::connection::Connection;
 use crate::error::ClientError;
+use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::{MetadataRequest, MetadataResponse, topic_name};
+use protocol::messages::metadata_response::MetadataResponseBroker;
+use protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse, topic_name};
 use runtime::sync::mpsc;
 use runtime::{rand, task, time};
 use std::collections::VecDeque;
@@ -147,7 +149,17 @@ async fn fetch_hedged(
             Ok(Some(Err(error))) => {
                 in_flight -= 1;
                 last = error.to_string();
-                if matches!(error, ClientError::Authentication { .. }) && !shared.state.lock().has_connected {
+                let is_refused = shared.options.are_controllers
+                    && matches!(
+                        error,
+                        ClientError::Broker {
+                            code: ErrorCode::MismatchedEndpointType | ErrorCode::ClusterAuthorizationFailed,
+                            ..
+                        }
+                    );
+                if is_refused
+                    || matches!(error, ClientError::Authentication { .. }) && !shared.state.lock().has_connected
+                {
                     rejection = Some(error);
                 }
             }
@@ -180,7 +192,23 @@ async fn fetch_from(
             Connection::connect(address, options).await?
         }
     };
+    if shared.options.are_controllers {
+        return Box::pin(fetch_controllers(&connection, timeout)).await;
+    }
     let response = connection.call_or_close(request, timeout).await?;
     ClientError::check(response.error_code, None)?;
     Ok(response)
+}
+
+/// Returns the controllers in the form of a Metadata response (`KafkaAdminClient.makeControllerMetadataCall`).
+async fn fetch_controllers(connection: &Connection, timeout: Duration) -> Result<MetadataResponse, ClientError> {
+    let request = DescribeClusterRequest::default().with_endpoint_type(crate::admin::CONTROLLER_ENDPOINTS);
+    let response = connection.call_or_close(&request, timeout).await?;
+    ClientError::check(response.error_code, response.error_message.as_deref())?;
+    let controllers = response.brokers.into_iter().map(|controller| {
+        let node = MetadataResponseBroker::default().with_node_id(controller.broker_id);
+        node.with_host(controller.host).with_port(controller.port)
+    });
+    let metadata = MetadataResponse::default().with_cluster_id(Some(response.cluster_id));
+    Ok(metadata.with_controller_id(response.controller_id).with_brokers(controllers.collect()))
 }

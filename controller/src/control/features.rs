@@ -4,7 +4,10 @@
 use super::ControllerState;
 use super::configs::ApiError;
 use super::draft::MetadataDraft;
-use metadata::image::{METADATA_VERSION, SECURITY_SINCE, supported_features, supported_metadata_versions};
+use super::operations::ControllerFeatures;
+use metadata::image::{
+    FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, SECURITY_SINCE, supported_features, supported_metadata_versions,
+};
 use metadata::record::{FeatureRange, Record};
 use protocol::error_code::ErrorCode;
 use protocol::error_message;
@@ -25,8 +28,8 @@ const ONE_RESULT_SINCE: i16 = 2;
 const SECURITY_ELEMENTS_MAX: usize = 10_000;
 const SECURITY_BYTES_MAX: usize = 2 << 20;
 
-/// The `metadata.version` range that each other controller supports; `None` for one that did not respond.
-type ControllerVersions = BTreeMap<BrokerId, Option<FeatureRange>>;
+/// The features that each other controller supports; `None` for one that did not respond.
+type ControllerVersions = BTreeMap<BrokerId, Option<ControllerFeatures>>;
 
 /// Records the active controller's term id once.
 #[instrumentation::mutate]
@@ -65,7 +68,7 @@ pub(super) fn check_security_request(draft: &MetadataDraft<'_>, elements: usize,
 /// Finalizes the requested feature levels atomically.
 ///
 /// Fails with INVALID_UPDATE_VERSION (95) for a level that a node does not support, a downgrade without a downgrade
-/// type, or any downgrade of `metadata.version`, because older nodes could not read the metadata log.
+/// type, or any downgrade of `metadata.version` or `kraft.version`, because older nodes could not read the metadata log.
 #[instrumentation::mutate]
 pub(super) fn update(
     draft: &mut MetadataDraft<'_>,
@@ -115,6 +118,9 @@ fn update_one(
     if level < 0 {
         return reject("A feature version cannot be less than 0.");
     }
+    if FIXED_FEATURES.contains(&name) {
+        return if level == 1 { Ok(()) } else { reject("The controller only supports versions 1-1") };
+    }
     let own = supported_features(supported_metadata_versions(draft.properties()));
     match own.iter().find(|feature| feature.name == name).map(|own| FeatureRange { min: own.min, max: own.max }) {
         Some(own) if !own.contains(level) => return reject(&format!("The controller only supports versions {own}")),
@@ -138,21 +144,31 @@ fn update_one(
     if level > current && upgrade_type != UPGRADE {
         return reject("Can't downgrade to a newer version.");
     }
-    if level < current && name == METADATA_VERSION {
+    if level < current && [METADATA_VERSION, KRAFT_VERSION].contains(&name) {
         return reject("Refusing to perform the requested downgrade because it might delete metadata information.");
     }
     if level != current {
-        // A controller of any build can store the level of another feature.
-        for (id, range) in controllers.iter().filter(|_| name == METADATA_VERSION) {
-            match range {
-                Some(range) if range.contains(level) => {}
-                Some(range) => return reject(&format!("Controller {id} only supports versions {range}")),
-                None => return reject(&format!("Controller {id} does not respond, and may not support this version.")),
-            }
+        if let Some(why) = controllers.iter().find_map(|(id, features)| objection(*id, *features, name, level)) {
+            return reject(&why);
         }
         draft.push(Record::FeatureLevel { name: name.to_owned(), level });
     }
     Ok(())
+}
+
+/// Returns why another controller rules out a new level of a feature, if it does.
+#[instrumentation::mutate]
+fn objection(id: BrokerId, features: Option<ControllerFeatures>, name: &str, level: i16) -> Option<String> {
+    let range = match (name, features) {
+        (METADATA_VERSION | KRAFT_VERSION, None) => {
+            return Some(format!("Controller {id} does not respond, and may not support this version."));
+        }
+        (METADATA_VERSION, Some(features)) => features.metadata_versions,
+        (KRAFT_VERSION, Some(features)) => FeatureRange { min: 0, max: features.has_dynamic_quorum.into() },
+        // A controller of any build can store the level of another feature.
+        _ => return None,
+    };
+    (!range.contains(level)).then(|| format!("Controller {id} only supports versions {range}"))
 }
 
 #[cfg(test)]
@@ -203,8 +219,11 @@ mod tests {
         fixture.control.secret = Some(ClusterSecret([7; 32]));
         fixture.decide(Bootstrap);
         assert_eq!((fixture.image.features.metadata_version(), fixture.records.len()), (30, 0));
-        let mut upgrade =
-            |other| update_with(&mut fixture, 2, &[(METADATA_VERSION, 31, UPGRADE)], [(BrokerId(9), other)].into());
+        let mut upgrade = |other: Option<FeatureRange>| {
+            let other =
+                other.map(|metadata_versions| ControllerFeatures { metadata_versions, has_dynamic_quorum: true });
+            update_with(&mut fixture, 2, &[(METADATA_VERSION, 31, UPGRADE)], [(BrokerId(9), other)].into())
+        };
         assert!(upgrade(None).1.contains("Controller 9 does not respond"));
         assert!(
             upgrade(Some(FeatureRange { min: 30, max: 30 })).1.ends_with("Controller 9 only supports versions 30-30")
@@ -222,7 +241,8 @@ mod tests {
             (METADATA_VERSION, METADATA_VERSION_RANGE.max - 1, SAFE_DOWNGRADE),
             (METADATA_VERSION, -1, UPGRADE),
             (METADATA_VERSION, METADATA_VERSION_RANGE.max, 0),
-            ("group.version", 1, UPGRADE),
+            ("share.version", 1, UPGRADE),
+            ("group.version", 0, SAFE_DOWNGRADE),
         ];
         let all: Vec<String> = cases
             .into_iter()
@@ -237,7 +257,8 @@ mod tests {
         Invalid update version 30 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
         Invalid update version -1 for feature metadata.version. A feature version cannot be less than 0.
         Invalid update version 31 for feature metadata.version. The controller does not support the given upgrade type.
-        Invalid update version 1 for feature group.version. The controller does not support this feature.
+        Invalid update version 1 for feature share.version. The controller does not support this feature.
+        Invalid update version 0 for feature group.version. The controller only supports versions 1-1
         ");
         assert!(fixture.records.is_empty());
     }
@@ -269,6 +290,32 @@ mod tests {
     }
 
     #[test]
+    fn kraft_version_rises_only_when_every_controller_supports_it_and_never_falls() {
+        let mut fixture = Fixture::with_brokers(&[], 0);
+        let mut update = |level, upgrade_type, other: Option<bool>| {
+            let metadata_versions = METADATA_VERSION_RANGE;
+            let other = other.map(|has_dynamic_quorum| ControllerFeatures { metadata_versions, has_dynamic_quorum });
+            update_with(&mut fixture, 2, &[(KRAFT_VERSION, level, upgrade_type)], [(BrokerId(9), other)].into()).1
+        };
+        assert!(update(1, UPGRADE, None).contains("Controller 9 does not respond"));
+        assert!(update(1, UPGRADE, Some(false)).ends_with("Controller 9 only supports versions 0-0"));
+        assert_eq!(update(1, UPGRADE, Some(true)), "");
+        assert!(update(0, UNSAFE_DOWNGRADE, Some(true)).contains("Refusing to perform the requested downgrade"));
+        assert!(fixture.image.features.has_dynamic_quorum());
+    }
+
+    #[test]
+    fn new_cluster_starts_with_features_of_its_format() {
+        let mut fixture = Fixture::new(&[]);
+        let level = |name: &str, level| Record::FeatureLevel { name: name.to_owned(), level };
+        fixture.image = metadata::image::Image::default();
+        fixture.control.bootstrap_records =
+            vec![level(KRAFT_VERSION, 1), level(METADATA_VERSION, 30), level(TRANSACTION_VERSION, 0)];
+        fixture.decide(Bootstrap);
+        assert_eq!(fixture.image.features.iter().collect::<Vec<_>>(), [(KRAFT_VERSION, 1), (METADATA_VERSION, 30)]);
+    }
+
+    #[test]
     fn bootstrap_records_term_once() {
         let mut fixture = Fixture::new(&[]);
         fixture.control.begin_term(TermId(7));
@@ -280,8 +327,11 @@ mod tests {
 
     #[test]
     fn update_features_accepts_current_level_with_downgrade_type() {
-        let same =
-            [(METADATA_VERSION, METADATA_VERSION_RANGE.max, SAFE_DOWNGRADE), ("group.version", 0, SAFE_DOWNGRADE)];
+        let same = [
+            (METADATA_VERSION, METADATA_VERSION_RANGE.max, SAFE_DOWNGRADE),
+            ("share.version", 0, SAFE_DOWNGRADE),
+            ("group.version", 1, UPGRADE),
+        ];
         assert_eq!(update_features(&mut Fixture::with_brokers(&[], 1), 2, &same).0, ErrorCode::None);
     }
 

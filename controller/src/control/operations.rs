@@ -26,6 +26,7 @@ mod unregister_broker;
 mod update_features;
 
 pub use internal::{BalanceLeaders, Bootstrap, FenceBroker};
+pub use update_features::ControllerFeatures;
 #[cfg(test)]
 pub use {
     create_partitions::CreatePartitions, create_topics::CreateTopics, delete_topics::DeleteTopics,
@@ -33,7 +34,7 @@ pub use {
 };
 
 use super::{ControllerState, Decision, MetadataDraft};
-use metadata::{config::Properties, image::Image, record::FeatureRange};
+use metadata::{config::Properties, image::Image};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MonotonicMillis, TopicId},
@@ -156,9 +157,9 @@ pub struct OperationInputs {
     pub random_seed: fn() -> u64,
     /// Draws a new topic id.
     pub random_topic_id: fn() -> TopicId,
-    /// The levels of `metadata.version` that the other controllers support; `None` for one that did not respond. Empty
+    /// The features that the other controllers support; `None` for one that did not respond. Empty
     /// without [`IntoOperation::NEEDS_CONTROLLERS`].
-    pub controllers: BTreeMap<BrokerId, Option<FeatureRange>>,
+    pub controllers: BTreeMap<BrokerId, Option<ControllerFeatures>>,
 }
 
 /// A request that brokers forward. A request that is itself an [`Operation`] needs no implementation.

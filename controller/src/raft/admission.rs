@@ -6,15 +6,21 @@
 //! it rejects candidates that are behind those and does not start elections. This is the recovery protocol of Liskov
 //! and Cowling, "Viewstamped Replication Revisited", section 4.3. Kafka's static quorum has no such protection; see the
 //! motivation of KIP-853.
+//!
+//! A dynamic quorum needs the same protocol, because `format --initial-controllers` gives an empty disk the directory id
+//! of the old one. It also keeps such a controller from founding a second cluster.
 
-use super::types::LogId;
+use super::{
+    members::{Members, ReplicaKey},
+    types::LogId,
+};
 use metadata::{image::MetadataHistory, record::FeatureRange};
-use protocol::ids::BrokerId;
-use serde::{Deserialize, Serialize};
+use protocol::ids::{BrokerId, DirectoryId};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The node ids in `controller.quorum.voters`.
+/// The node ids of the voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoterSet(pub BTreeSet<BrokerId>);
 
@@ -43,7 +49,7 @@ impl fmt::Display for VoterSet {
 pub struct VoterStatus {
     /// The sender's `node.id`.
     pub node_id: BrokerId,
-    /// The voter set in the sender's configuration.
+    /// The voter set in the sender's configuration, or in its log if the quorum is dynamic.
     pub voters: VoterSet,
     /// The sender's term and log end.
     pub progress: RaftProgress,
@@ -55,6 +61,65 @@ pub struct VoterStatus {
     pub history: MetadataHistory,
     /// The range of `metadata.version` levels that the sender supports.
     pub metadata_versions: FeatureRange,
+    /// `None` if the sender's build knows only static quorums.
+    #[serde(deserialize_with = "if_present")]
+    pub view: Option<QuorumView>,
+}
+
+/// The part of a status that a dynamic quorum needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuorumView {
+    /// The id of the sender's metadata directory.
+    pub directory_id: DirectoryId,
+    /// The `host:port` at which it wants to be reached.
+    pub address: String,
+    /// Whether it is part of a dynamic quorum, or waits to join one.
+    pub is_dynamic: bool,
+    /// Whether it is the leader.
+    pub is_leader: bool,
+    /// The members in its log, if they are those of a dynamic quorum.
+    pub members: Option<Members>,
+    /// The voters with which it was formatted, if it is one of them.
+    pub initial_voters: Option<Members>,
+}
+
+/// Reads a last field that older builds do not send.
+#[instrumentation::mutate]
+fn if_present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<QuorumView>, D::Error> {
+    Ok(Option::deserialize(deserializer).unwrap_or(None))
+}
+
+#[instrumentation::mutate]
+impl VoterStatus {
+    /// Returns the sender's identity. The directory id is zero if it has not told it.
+    pub fn key(&self) -> ReplicaKey {
+        let directory_id = self.view.as_ref().map_or(DirectoryId::ZERO, |view| view.directory_id);
+        ReplicaKey { id: self.node_id, directory_id }
+    }
+
+    /// Returns whether the sender could be a member of a dynamic quorum.
+    pub fn supports_dynamic_quorum(&self) -> bool {
+        self.key().directory_id.is_assigned()
+    }
+
+    /// Returns whether the sender is part of a dynamic quorum, or waits to join one.
+    pub fn is_dynamic(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| view.is_dynamic)
+    }
+
+    /// Returns whether the sender leads, as far as it knows.
+    pub fn is_leader(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| view.is_leader)
+    }
+
+    /// Returns the members of a dynamic quorum in the sender's log.
+    pub fn members(&self) -> Option<&Members> {
+        self.view.as_ref()?.members.as_ref()
+    }
+
+    fn initial_voters(&self) -> Option<&Members> {
+        self.view.as_ref()?.initial_voters.as_ref()
+    }
 }
 
 /// A voter's current term and log end.
@@ -106,13 +171,69 @@ pub enum AdmissionDecision {
     /// Catch up to this term and log end, an upper bound on any vote or entry that the controller may have
     /// acknowledged.
     CatchUp(RaftProgress),
-    /// Query again: these voters have not responded or are configured with a different voter set.
+    /// Query again: these voters have not responded or are configured with a different voter set. There are none if no
+    /// dynamic quorum has been found.
     WaitFor(VoterSet),
 }
 
-/// Chooses the next step from this controller's status and the latest status of each other voter.
+/// Chooses the next step from this controller's status and the latest status of each other controller.
 #[instrumentation::mutate]
 pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
+    match (own.is_dynamic(), own.has_history || others.values().any(|other| other.has_history)) {
+        (false, _) => admit_to_static(own, others),
+        (true, false) => admit_to_new(own, others),
+        (true, true) => admit_to_dynamic(own, others),
+    }
+}
+
+/// Returns the members of a dynamic quorum in the most complete of the logs.
+#[instrumentation::mutate]
+pub fn newest_members<'a>(own: &'a VoterStatus, others: &'a BTreeMap<BrokerId, VoterStatus>) -> Option<&'a Members> {
+    let logs = others.values().chain([own]).filter(|status| status.members().is_some());
+    logs.max_by_key(|status| status.progress.last)?.members()
+}
+
+/// A majority of the initial voters founds a dynamic quorum. If the controllers were formatted with different lists, such
+/// as with `--standalone` twice, the one with the lowest id prevails and the others observe.
+#[instrumentation::mutate]
+fn admit_to_new(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
+    let Some(initial) = own.initial_voters() else { return AdmissionDecision::WaitFor(VoterSet::default()) };
+    let agrees =
+        |id: &BrokerId| *id == own.node_id || others.get(id).and_then(VoterStatus::initial_voters) == Some(initial);
+    let founders = others.range(..own.node_id).filter(|(_, other)| other.initial_voters().is_some());
+    let rivals: BTreeSet<BrokerId> = founders.map(|(id, _)| *id).filter(|id| !agrees(id)).collect();
+    let voters = initial.voters();
+    if rivals.is_empty() && voters.0.iter().filter(|id| agrees(id)).count() >= voters.majority() {
+        return AdmissionDecision::Bootstrap;
+    }
+    AdmissionDecision::WaitFor(VoterSet(voters.0.into_iter().filter(|id| !agrees(id)).chain(rivals).collect()))
+}
+
+/// The witnesses are a majority of the newest voters. They then intersect every majority of the next and the previous
+/// voters too, so no change that they do not know can be committed.
+#[instrumentation::mutate]
+fn admit_to_dynamic(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
+    let Some(members) = newest_members(own, others) else { return AdmissionDecision::WaitFor(VoterSet::default()) };
+    let has_responded = |key: &ReplicaKey| *key == own.key() || others.get(&key.id).is_some_and(|it| it.key() == *key);
+    let missing: BTreeSet<BrokerId> =
+        members.voter_keys().filter(|key| !has_responded(key)).map(|key| key.id).collect();
+    let witnesses = others.values().filter(|other| other.is_voting && members.has_voter(other.key()));
+    if witnesses.count() < members.voters().majority() && !missing.is_empty() {
+        return AdmissionDecision::WaitFor(VoterSet(missing));
+    }
+    AdmissionDecision::CatchUp(upper_bound(own, others.values()))
+}
+
+#[instrumentation::mutate]
+fn upper_bound<'a>(own: &VoterStatus, others: impl Iterator<Item = &'a VoterStatus>) -> RaftProgress {
+    others.fold(own.progress, |floor, other| RaftProgress {
+        term: floor.term.max(other.progress.term),
+        last: floor.last.max(other.progress.last),
+    })
+}
+
+#[instrumentation::mutate]
+fn admit_to_static(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     let agreeing: Vec<&VoterStatus> = others.values().filter(|other| other.voters == own.voters).collect();
     let is_new = !own.has_history && others.values().all(|other| !other.has_history);
     if is_new && agreeing.len() + 1 >= own.voters.majority() {
@@ -126,16 +247,16 @@ pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> Adm
     if agreeing.iter().filter(|other| other.is_voting).count() < witnesses && !missing.is_empty() {
         return AdmissionDecision::WaitFor(VoterSet(missing));
     }
-    AdmissionDecision::CatchUp(agreeing.iter().fold(own.progress, |floor, other| RaftProgress {
-        term: floor.term.max(other.progress.term),
-        last: floor.last.max(other.progress.last),
-    }))
+    AdmissionDecision::CatchUp(upper_bound(own, agreeing.into_iter()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::log_id;
+    use crate::raft::{
+        members::tests::{key, replaced, voters},
+        types::log_id,
+    };
     use metadata::image::METADATA_VERSION_RANGE;
 
     fn set(ids: &[i32]) -> VoterSet {
@@ -151,6 +272,7 @@ mod tests {
             has_history: false,
             history: MetadataHistory::default(),
             metadata_versions: METADATA_VERSION_RANGE,
+            view: None,
         }
     }
 
@@ -200,6 +322,64 @@ mod tests {
     fn voter_with_history_does_not_bootstrap_when_others_are_empty() {
         let others = BTreeMap::from([(BrokerId(2), empty(2, THREE))]);
         assert_eq!(admit(&voter(1, THREE, 2, 9), &others), AdmissionDecision::WaitFor(set(&[3])));
+    }
+
+    /// Returns a controller with an empty log that was formatted with these initial voters, or with none.
+    fn formatted(key: ReplicaKey, initial: &[i32]) -> VoterStatus {
+        let initial_voters = (!initial.is_empty()).then(|| voters(initial));
+        let view =
+            QuorumView { directory_id: key.directory_id, is_dynamic: true, initial_voters, ..QuorumView::default() };
+        VoterStatus { view: Some(view), ..empty(key.id.0, &[]) }
+    }
+
+    fn member(id: i32, ids: &[i32], index: u64) -> VoterStatus {
+        let view = formatted(key(id), &[]).view.map(|view| QuorumView { members: Some(voters(ids)), ..view });
+        VoterStatus { view, ..voter(id, ids, 2, index) }
+    }
+
+    fn admit_among(own: VoterStatus, others: &[VoterStatus]) -> AdmissionDecision {
+        admit(&own, &others.iter().map(|other| (other.node_id, other.clone())).collect())
+    }
+
+    #[test]
+    fn only_majority_with_same_initial_voters_founds_dynamic_quorum() {
+        let founder = |id, initial| formatted(key(id), initial);
+        assert_eq!(admit_among(founder(1, &[1]), &[founder(2, &[])]), AdmissionDecision::Bootstrap);
+        assert_eq!(admit_among(founder(2, &[]), &[founder(1, &[1])]), AdmissionDecision::WaitFor(set(&[])));
+        assert_eq!(admit_among(founder(1, THREE), &[founder(2, &[])]), AdmissionDecision::WaitFor(set(&[2, 3])));
+        assert_eq!(admit_among(founder(1, THREE), &[founder(3, THREE)]), AdmissionDecision::Bootstrap);
+        assert_eq!(admit_among(founder(1, &[1]), &[founder(2, &[2])]), AdmissionDecision::Bootstrap);
+        assert_eq!(admit_among(founder(2, &[2]), &[founder(1, &[1])]), AdmissionDecision::WaitFor(set(&[1])));
+    }
+
+    #[test]
+    fn controller_formatted_again_joins_existing_quorum_instead_of_founding_one() {
+        let standalone = || formatted(key(1), &[1]);
+        let floor = AdmissionDecision::CatchUp(member(2, &[], 9).progress);
+        assert_eq!(admit_among(standalone(), &[member(2, THREE, 9)]), AdmissionDecision::WaitFor(set(&[3])));
+        assert_eq!(admit_among(standalone(), &[member(2, THREE, 9), member(3, THREE, 4)]), floor);
+        let with_new_disk = || formatted(replaced(1), &[]);
+        assert_eq!(admit_among(with_new_disk(), &[member(2, THREE, 9), member(3, THREE, 4)]), floor);
+        assert_eq!(admit_among(with_new_disk(), &[member(2, &[1, 2], 9)]), AdmissionDecision::WaitFor(set(&[1])));
+    }
+
+    #[test]
+    fn empty_voter_needs_majority_of_newest_voters() {
+        let (own, four) = (|| formatted(key(1), THREE), &[1, 2, 3, 4]);
+        let known = [member(2, THREE, 4), member(3, four, 9)];
+        assert_eq!(admit_among(own(), &known), AdmissionDecision::WaitFor(set(&[4])));
+        let impostor = VoterStatus { view: formatted(replaced(4), &[]).view, ..member(4, four, 9) };
+        assert_eq!(admit_among(own(), &[&known[..], &[impostor]].concat()), AdmissionDecision::WaitFor(set(&[4])));
+        let all = [&known[..], &[member(4, four, 9)]].concat();
+        assert_eq!(admit_among(own(), &all), AdmissionDecision::CatchUp(known[1].progress));
+    }
+
+    #[test]
+    fn status_of_older_build_has_no_view() {
+        let (old, new) = (voter(1, THREE, 2, 9), member(1, THREE, 9));
+        let bytes = postcard::to_stdvec(&old).unwrap();
+        assert_eq!(postcard::from_bytes(&bytes[..bytes.len() - 1]), Ok(old));
+        assert_eq!(postcard::from_bytes(&postcard::to_stdvec(&new).unwrap()), Ok(new));
     }
 
     #[test]

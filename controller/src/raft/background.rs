@@ -2,7 +2,7 @@
 
 use super::{
     Raft,
-    admission::{self, AdmissionDecision, Participation, RaftProgress},
+    admission::{self, AdmissionDecision, Participation, RaftProgress, VoterSet, VoterStatus},
     types::Vote,
     voter::VoterStage,
 };
@@ -18,13 +18,18 @@ use std::{collections::BTreeMap, error::Error, time::Duration};
 /// The interval at which a controller that is not yet a voter polls its peers or its own log.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between warnings that the controller is not yet a voter.
-const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a new cluster waits for an unresponsive voter, which may be starting with the metadata of an existing
 /// cluster.
 const LATE_VOTER_WAIT: Duration = Duration::from_secs(1);
 
-type BackgroundError = Box<dyn Error + Send + Sync>;
+/// The same for a standalone controller, for which no other initial voter vouches.
+const LATE_BOOTSTRAP_SERVER_WAIT: Duration = Duration::from_secs(10);
+/// The pause after another controller has refused this one. Each attempt adds a line to that controller's log.
+pub(super) const REFUSAL_BACKOFF: Duration = Duration::from_secs(1);
+
+pub(super) type BackgroundError = Box<dyn Error + Send + Sync>;
 
 impl Raft {
     /// Runs the background tasks until Raft stops or this controller fails. On failure it stops Raft, and
@@ -32,11 +37,12 @@ impl Raft {
     pub async fn run_background_tasks(&self) {
         let mut failure = self.voter.failure.subscribe();
         let stop = self.voter.stop.listener();
-        let work = futures_util::future::try_join4(
+        let work = futures_util::future::try_join5(
             self.join(),
             self.snapshot_by_size(),
             self.compare_histories(),
-            self.pause_ticks_while_sole_leader(),
+            self.follow_members(),
+            self.maintain_membership(),
         );
         runtime::select! {
             _ = failure.wait_for(Option::is_some) => {}
@@ -55,29 +61,14 @@ impl Raft {
         self.stop().await;
     }
 
-    /// Stops Raft's timer while this controller leads a quorum of one. The timer fires five times per heartbeat
-    /// interval, and such a leader has no heartbeat to send and no election to start.
-    async fn pause_ticks_while_sole_leader(&self) -> Result<(), BackgroundError> {
-        if self.quorum.voters.len() == 1 {
-            let mut leadership = self.leadership();
-            loop {
-                self.raft.runtime_config().tick(!leadership.current().is_leader);
-                if !leadership.changed().await {
-                    break;
-                }
-            }
-        }
-        Ok(())
-    }
-
     async fn join(&self) -> Result<(), BackgroundError> {
         if !self.voter.is_voting() {
             if let Some(floor) = self.discover().await? {
                 self.catch_up(floor).await?;
             }
             self.voter.participation.send_replace(Participation::Voting);
-            self.raft.runtime_config().elect(true);
         }
+        self.wait_until_voter().await;
         emit(|| ControllerEvent::Voting);
         self.initialize().await
     }
@@ -89,7 +80,7 @@ impl Raft {
         let term_id = || self.applied().image().history().position().term_id;
         loop {
             let compared = term_id();
-            self.peers.statuses().await;
+            self.peers.statuses(&self.members()).await;
             while term_id() == compared {
                 end.changed().await.map_err(|_| "the state machine has stopped")?;
             }
@@ -101,36 +92,63 @@ impl Raft {
         let (mut others, mut warned_at) = (BTreeMap::new(), time::now());
         let (mut majority_since, mut is_stored) = (None, false);
         loop {
-            others.append(&mut self.peers.statuses().await);
+            let (all_responded, refusal) = self.poll_others(&mut others).await;
             let own = self.voter.status();
-            // This controller was a voter and has lost its log. No voter may be removed until it has caught up.
-            if !is_stored
-                && !own.has_history
-                && others.values().any(|other| other.voters == own.voters && other.has_history)
+            let is_same_quorum = |other: &VoterStatus| own.is_dynamic() || other.voters == own.voters;
+            // This controller may have been a voter and lost its log. No voter may be removed until it has caught up.
+            if !is_stored && !own.has_history && others.values().any(|other| is_same_quorum(other) && other.has_history)
             {
                 self.voter.store(VoterStage::CatchingUp).await?;
                 is_stored = true;
             }
-            match admission::admit(&own, &others) {
+            let obstacle = match admission::admit(&own, &others) {
                 AdmissionDecision::Bootstrap => {
-                    let all_responded = others.len() + 1 == self.quorum.voters.len();
-                    if all_responded || majority_since.get_or_insert_with(time::now).elapsed() >= LATE_VOTER_WAIT {
+                    let wait = self.wait_before_bootstrap(all_responded, refusal.is_some());
+                    if majority_since.get_or_insert_with(time::now).elapsed() >= wait {
                         return Ok(None);
                     }
+                    format!("a bootstrap server does not respond: it founds a new quorum after {wait:?}")
                 }
                 AdmissionDecision::CatchUp(floor) => return Ok(Some(floor)),
-                AdmissionDecision::WaitFor(missing) if warned_at.elapsed() >= WARNING_INTERVAL => {
-                    warned_at = time::now();
-                    tracing::warn!(
-                        "controller is not voting yet, because its metadata log is empty or its voters changed: \
-                         start controllers {missing} with the same controller.quorum.voters, using an empty \
-                         directory if theirs is lost"
-                    );
-                }
-                AdmissionDecision::WaitFor(_) => {}
+                AdmissionDecision::WaitFor(missing) => obstacle(&own, &others, &missing),
+            };
+            let pause = if refusal.is_some() { REFUSAL_BACKOFF } else { POLL_INTERVAL };
+            if warned_at.elapsed() >= WARNING_INTERVAL {
+                warned_at = time::now();
+                tracing::warn!("controller is not voting yet, because {}", refusal.unwrap_or(obstacle));
             }
-            time::sleep(POLL_INTERVAL).await;
+            time::sleep(pause).await;
         }
+    }
+
+    /// A standalone controller may be a voter that has lost its disk and was formatted again. The other voters need not
+    /// be among its bootstrap servers, so it always gives them the time to call.
+    fn wait_before_bootstrap(&self, all_responded: bool, is_refused: bool) -> Duration {
+        let is_standalone = self.quorum.dynamic.initial_voters.len() == 1;
+        match (is_standalone, all_responded) {
+            (false, true) => Duration::ZERO,
+            (false, false) | (true, true) => LATE_VOTER_WAIT,
+            (true, false) if is_refused => Duration::MAX,
+            (true, false) => LATE_BOOTSTRAP_SERVER_WAIT,
+        }
+    }
+
+    /// Updates the statuses of the other controllers. Returns whether all that are known have responded, and the
+    /// reason if one has refused.
+    async fn poll_others(&self, others: &mut BTreeMap<BrokerId, VoterStatus>) -> (bool, Option<String>) {
+        if !self.voter.is_dynamic() {
+            others.append(&mut self.peers.statuses(&self.members()).await);
+            if others.values().all(|other| other.members().is_none()) {
+                return (others.len() + 1 == self.quorum.voters.len(), None);
+            }
+            self.voter.found_dynamic_quorum();
+        }
+        let mut survey = self.peers.survey(others).await;
+        others.append(&mut survey.statuses);
+        if let Some(caller) = self.voter.caller() {
+            others.entry(caller.node_id).or_insert(caller);
+        }
+        (survey.is_complete, survey.refusal)
     }
 
     async fn catch_up(&self, floor: RaftProgress) -> Result<(), BackgroundError> {
@@ -156,7 +174,10 @@ impl Raft {
             // Repeat the discovery, because the voter that had the entry may have lost it since.
             let rediscovered = async {
                 time::sleep(WARNING_INTERVAL).await;
-                tracing::warn!("controller is not voting yet: still catching up with the quorum");
+                // For a controller that the leader refuses, the reason is in the log already.
+                if self.is_member() {
+                    tracing::warn!("controller is not voting yet: still catching up with the quorum");
+                }
                 self.discover().await
             };
             runtime::select! {
@@ -169,15 +190,20 @@ impl Raft {
         Ok(())
     }
 
-    /// Writes the configured voters as the first entry of an empty log. Every controller may do so, because the entry
-    /// is identical. The start is staggered by node id, so that the controllers do not all start an election at once.
+    /// Writes the first voters as the first entry of an empty log. Each of them may do so, because the entry is
+    /// identical. The start is staggered by node id, so that the controllers do not all start an election at once.
     async fn initialize(&self) -> Result<(), BackgroundError> {
-        let rank = self.quorum.voters.range(..self.quorum.node_id).count();
+        let first = self.quorum.first_members();
+        if !first.has_voter(self.quorum.key()) {
+            return Ok(());
+        }
+        let rank = first.nodes.range(..self.quorum.node_id).count();
         time::sleep(self.options.election_timeout_max * 2 * u32::try_from(rank).unwrap_or(u32::MAX)).await;
         if self.raft.is_initialized().await? {
             return Ok(());
         }
-        match self.raft.initialize(self.quorum.voter_set().0).await {
+        let nodes: BTreeMap<_, _> = first.to_membership().nodes().map(|(id, node)| (*id, node.clone())).collect();
+        match self.raft.initialize(nodes).await {
             // `NotAllowed` means that another controller initialized the quorum first.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(error) => Err(error.into()),
@@ -197,6 +223,35 @@ impl Raft {
             }
             self.raft.trigger().purge_log(applied.map_or(0, |applied| applied.index)).await?;
             time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Says why a controller waits for the `missing` ones, and what an operator can do.
+fn obstacle(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>, missing: &VoterSet) -> String {
+    if !own.is_dynamic() {
+        return format!(
+            "its metadata log is empty or its voters changed: start controllers {missing} with the same \
+             controller.quorum.voters, using an empty directory if theirs is lost"
+        );
+    }
+    match admission::newest_members(own, others) {
+        Some(members) => {
+            let keys = members.voter_keys().filter(|key| missing.0.contains(&key.id)).map(|key| key.to_string());
+            format!(
+                "too few voters respond: start controller {}. If their disks are lost, format them with these ids in \
+                 --initial-controllers",
+                keys.collect::<Vec<_>>().join(", and ")
+            )
+        }
+        None if others.values().any(|other| other.has_history && !other.is_dynamic()) => {
+            "the quorum is static: run `gregor quorum upgrade`".to_owned()
+        }
+        None if missing.0.is_empty() => "it has found no quorum: check controller.quorum.bootstrap.servers. For a new \
+             cluster, format the first controller with --standalone, or all with --initial-controllers"
+            .to_owned(),
+        None => {
+            format!("the cluster is new: start controllers {missing}, formatted with the same --initial-controllers")
         }
     }
 }

@@ -49,9 +49,16 @@ impl Raft {
         if self.leadership().current().is_leader {
             return self.quorum_acked_within(age);
         }
-        let has_leader = self.contact.0.lock().is_some_and(|contact| contact.elapsed() <= age);
         // A leader keeps sending heartbeats to a minority, so its follower must count the voters unless two suffice.
-        let majority = self.quorum.voter_set().majority();
-        has_leader && (majority <= 2 || self.peers.statuses().await.len() + 1 >= majority)
+        let mut voters = self.members();
+        voters.nodes.retain(|_, member| member.is_voter);
+        let (majority, own) = (voters.voters().majority(), usize::from(voters.has_voter(self.quorum.key())));
+        self.has_leader_contact(age)
+            && (majority <= 1 + own || self.peers.statuses(&voters).await.len() + own >= majority)
+    }
+
+    /// Returns whether this follower has caught up since it started, and has heard from a leader within `age`.
+    pub(super) fn has_leader_contact(&self, age: Duration) -> bool {
+        self.contact.0.lock().is_some_and(|contact| contact.elapsed() <= age)
     }
 }

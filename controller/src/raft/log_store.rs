@@ -15,7 +15,7 @@ pub use segments::LogOpenError;
 
 use crate::raft::admission::{RaftProgress, VoterSet};
 use crate::raft::backoff::ElectionBackoff;
-use crate::raft::types::{LogEntry, LogId, RaftTypes, Vote};
+use crate::raft::types::{LogEntry, LogId, Membership, RaftTypes, Vote};
 use contents::{LogContents, LogFrame};
 use openraft::{
     OptionalSend,
@@ -127,9 +127,14 @@ impl LogStore {
         RaftProgress { term: contents.vote().map_or(0, |vote| vote.leader_id.term), last: contents.last() }
     }
 
-    /// Overrides the voter set that readers see, and returns the one stored in the log. Called before Raft starts.
-    pub fn replace_voters(&self, voters: &VoterSet) -> Option<VoterSet> {
-        self.0.state.lock().contents.replace_voters(voters)
+    /// Returns the memberships in the log, oldest first.
+    pub fn memberships(&self) -> Vec<Membership> {
+        self.0.state.lock().contents.memberships()
+    }
+
+    /// Overrides the static voter set that readers see. Called before Raft starts.
+    pub fn replace_voters(&self, voters: &VoterSet) {
+        self.0.state.lock().contents.replace_voters(voters);
     }
 
     /// Returns whether a leader's entry `id` conflicts with a committed entry. Ignores a deposed leader, whose entries

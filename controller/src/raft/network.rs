@@ -3,20 +3,21 @@
 //! A separate task opens each connection, so that a caller whose timeout is shorter than the handshake does not keep
 //! restarting it. A connection is closed when its requests get no response for too long, because the peer may have
 //! failed without closing it. Snapshots and large entries are sent in parts over a separate connection, so that they do
-//! not block heartbeats. Each connection starts with a status exchange and is used only if the voter sets and histories
-//! match.
+//! not block heartbeats. Each connection starts with a status exchange and is used only if the histories match, and the
+//! voter sets of a static quorum or the peer's directory id in a dynamic one.
 
 use super::{
     admission::VoterStatus,
+    codec::{self, HasMemberships},
+    members::ReplicaKey,
     parts::{self, PART_BYTES},
-    types::{EncodedBytes, RaftTypes, Snapshot, SnapshotMeta, Vote},
+    types::{EncodedBytes, Membership, RaftTypes, Snapshot, SnapshotMeta, Vote},
     voter::{LocalVoter, PeerMismatch},
 };
 use bytes::Bytes;
 use client::{ClientError, Connection, ConnectionOptions};
-use futures_util::future::join_all;
 use openraft::{
-    EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2,
+    OptionalSend, RaftNetworkV2,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
@@ -26,7 +27,7 @@ use openraft::{
 };
 use protocol::{
     error_code::ErrorCode,
-    ids::BrokerId,
+    ids::{BrokerId, DirectoryId},
     internal::{RaftMessageType, RaftRequest, RaftResponse},
 };
 use runtime::{
@@ -36,7 +37,7 @@ use runtime::{
     time::{self, Instant},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// The lock rank of a link's state. No other lock is taken while this one is held.
 const RANK: u8 = 43;
@@ -65,17 +66,20 @@ fn transfer_time(bytes: usize, rate: f64) -> Duration {
     Duration::from_secs_f64(bytes.saturating_sub(1_024) as f64 / rate)
 }
 
-/// The links to all other controllers.
-#[derive(Clone)]
-pub struct Peers {
-    options: PeerOptions,
-    links: BTreeMap<BrokerId, Arc<Link>>,
+/// The controller at the other end of a link.
+#[derive(Clone, Debug)]
+pub struct LinkTarget {
+    /// Its `node.id`. With [`BrokerId::NONE`], any controller tells its status.
+    pub id: BrokerId,
+    /// The id of its metadata directory; `None` in a static quorum.
+    pub directory_id: Option<DirectoryId>,
+    /// Its `host:port`, unless the members have a newer one.
+    pub address: String,
 }
 
 /// The link to one peer, shared by all tasks that send to it.
-struct Link {
-    target: BrokerId,
-    address: String,
+pub struct Link {
+    target: LinkTarget,
     options: PeerOptions,
     voter: Arc<LocalVoter>,
     state: Lock<LinkState>,
@@ -92,41 +96,17 @@ enum LinkState {
     },
 }
 
-impl Peers {
-    /// Creates links to the given `host:port` addresses. Connections are opened on first use.
-    pub fn new(options: PeerOptions, addresses: &BTreeMap<BrokerId, String>, voter: &Arc<LocalVoter>) -> Self {
-        let link = |(target, address): (&BrokerId, &String)| {
-            let (target, address) = (*target, address.clone());
-            let state = Lock::new(RANK, LinkState::Closed(None));
-            let (options, voter) = (options.clone(), voter.clone());
-            (target, Arc::new(Link { target, address, options, voter, state, changed: Notify::new() }))
-        };
-        let links = addresses.iter().map(link).collect();
-        Self { options, links }
-    }
-
-    /// Returns the status of every other voter that responds, including voters that mismatch this one.
-    pub async fn statuses(&self) -> BTreeMap<BrokerId, VoterStatus> {
-        let others = self.links.values().filter(|link| link.target != self.options.node_id);
-        let statuses = join_all(others.map(|link| async {
-            let (_, status) = link.connect().await.ok()?;
-            // The check logs a mismatch, and fails this controller if its history can no longer form a majority.
-            let _ = link.voter.check_peer(&status);
-            Some((link.target, status))
-        }));
-        statuses.await.into_iter().flatten().collect()
-    }
-}
-
-impl RaftNetworkFactory<RaftTypes> for Peers {
-    type Network = Peer;
-
-    async fn new_client(&mut self, target: BrokerId, _node: &EmptyNode) -> Peer {
-        Peer { link: self.links.get(&target).cloned(), target, options: self.options.clone() }
-    }
-}
-
 impl Link {
+    /// Creates a link, which connects on first use.
+    pub fn new(target: LinkTarget, options: PeerOptions, voter: Arc<LocalVoter>) -> Self {
+        Self { target, options, voter, state: Lock::new(RANK, LinkState::Closed(None)), changed: Notify::new() }
+    }
+
+    /// Returns the controller that the link was created for.
+    pub fn target(&self) -> &LinkTarget {
+        &self.target
+    }
+
     fn connection_options(&self, frame_bytes_max: usize) -> ConnectionOptions {
         ConnectionOptions {
             client_id: format!("controller-{}", self.options.node_id),
@@ -137,13 +117,41 @@ impl Link {
         }
     }
 
-    /// Opens a new connection and fetches the peer's status.
-    async fn connect(&self) -> Result<(Connection, VoterStatus), CallError> {
+    /// Opens a new connection and fetches the peer's status. If the peer is not at its address among the members, tries
+    /// the one that it advertises.
+    ///
+    /// # Errors
+    /// It responds at neither.
+    pub async fn connect(&self) -> Result<(Connection, VoterStatus), CallError> {
+        let (members, key) = (self.voter.members(), self.expected_key());
+        let listed = key.and_then(|key| members.get(key)).map_or(&self.target.address, |member| &member.address);
+        let connected = self.connect_at(listed).await;
+        match key.and_then(|key| self.voter.advertised_by(key)).filter(|it| connected.is_err() && it != listed) {
+            Some(advertised) => self.connect_at(&advertised).await,
+            None => connected,
+        }
+    }
+
+    /// Returns the peer's identity in a dynamic quorum, which a static one may have become since the link was created.
+    fn expected_key(&self) -> Option<ReplicaKey> {
+        let LinkTarget { id, directory_id, .. } = self.target;
+        directory_id.map(|directory_id| ReplicaKey { id, directory_id }).or_else(|| self.voter.members().key_of(id))
+    }
+
+    /// Like [`Self::connect`], at one address.
+    ///
+    /// # Errors
+    /// The peer does not respond there.
+    pub async fn connect_at(&self, address: &str) -> Result<(Connection, VoterStatus), CallError> {
         // Responses are small: a vote or a log match position.
-        let connection = Connection::connect(&self.address, self.connection_options(1 << 20)).await?;
+        let connection = Connection::connect(address, self.connection_options(1 << 20)).await?;
         let timeout = self.options.peer_timeout;
         let own = encode(&self.voter.status())?;
-        let status = postcard::from_bytes(&self.send(&connection, RaftMessageType::Status, own, timeout).await?)?;
+        let status: VoterStatus =
+            postcard::from_bytes(&self.send(&connection, RaftMessageType::Status, own, timeout).await?)?;
+        if self.expected_key().is_some_and(|key| key != status.key()) {
+            return Err(CallError::OtherDirectory(status.key().directory_id));
+        }
         Ok((connection, status))
     }
 
@@ -157,7 +165,7 @@ impl Link {
     async fn connection(self: &Arc<Self>) -> Result<Connection, CallError> {
         let mut has_waited = false;
         loop {
-            let is_trusted = !self.voter.has_mismatch(self.target);
+            let is_trusted = !self.voter.has_mismatch(self.target.id);
             let changed = {
                 let mut state = self.state.lock();
                 match &*state {
@@ -214,7 +222,7 @@ impl Link {
             principal: format!("User:controller-{}", self.options.node_id),
             cluster_id: self.options.cluster_id.clone(),
             kind,
-            target: self.target,
+            target: self.target.id,
             body,
         }
     }
@@ -265,9 +273,12 @@ fn encode(message: &impl Serialize) -> Result<Bytes, CallError> {
 
 /// The reason why a Raft RPC returned no usable response.
 #[derive(Clone, Debug, thiserror::Error)]
-enum CallError {
+#[allow(missing_docs, reason = "the message of each variant documents it")]
+pub enum CallError {
     #[error(transparent)]
     Mismatch(#[from] PeerMismatch),
+    #[error("its metadata directory has the id {0}")]
+    OtherDirectory(DirectoryId),
     #[error("timed out waiting for a connection")]
     ConnectTimeout,
     #[error(transparent)]
@@ -276,12 +287,23 @@ enum CallError {
     Rejected(ErrorCode),
     #[error("cannot encode or decode the message: {0}")]
     Codec(#[from] postcard::Error),
-    #[error("controller {0} is not in controller.quorum.voters")]
+    #[error("controller {0} has no known address")]
     UnknownPeer(BrokerId),
     #[error("this controller is shutting down")]
     Stopped,
     #[error("the last election may still be waiting for a slow disk")]
     BackingOff,
+}
+
+impl CallError {
+    /// Returns whether a peer is there, and refuses this controller until an operator changes something.
+    pub fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::Client(ClientError::Authentication { .. })
+                | Self::Rejected(ErrorCode::InconsistentClusterId | ErrorCode::ClusterAuthorizationFailed)
+        )
+    }
 }
 
 impl From<CallError> for RPCError<RaftTypes> {
@@ -293,6 +315,7 @@ impl From<CallError> for RPCError<RaftTypes> {
             }
             CallError::ConnectTimeout
             | CallError::Mismatch(_)
+            | CallError::OtherDirectory(_)
             | CallError::Client(_)
             | CallError::Rejected(_)
             | CallError::Codec(_)
@@ -318,15 +341,32 @@ pub struct Peer {
 }
 
 impl Peer {
-    async fn call<Q: Serialize, A: DeserializeOwned>(
+    /// Creates the client. Without a link, every call fails.
+    pub fn new(target: BrokerId, link: Option<Arc<Link>>, options: PeerOptions) -> Self {
+        Self { link, target, options }
+    }
+
+    /// Sends a message that lists no members, and returns the response.
+    ///
+    /// # Errors
+    /// There is no usable response within the timeout.
+    pub async fn call<A: DeserializeOwned>(
         &self,
         kind: RaftMessageType,
-        request: &Q,
+        request: &impl Serialize,
+        timeout: Duration,
+    ) -> Result<A, CallError> {
+        self.call_encoded(kind, encode(request)?, timeout).await
+    }
+
+    async fn call_encoded<A: DeserializeOwned>(
+        &self,
+        kind: RaftMessageType,
+        body: Bytes,
         timeout: Duration,
     ) -> Result<A, CallError> {
         let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
-        let response = link.call(kind, encode(request)?, timeout).await?;
-        Ok(postcard::from_bytes(&response)?)
+        Ok(postcard::from_bytes(&link.call(kind, body, timeout).await?)?)
     }
 }
 
@@ -345,7 +385,8 @@ impl RaftNetworkV2<RaftTypes> for Peer {
             option.hard_ttl().max(self.options.peer_timeout)
         };
         let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
-        let response = link.voter.unless_stopped(self.call(RaftMessageType::AppendEntries, &request, timeout)).await;
+        let call = self.call_encoded(RaftMessageType::AppendEntries, codec::encode(&request).into(), timeout);
+        let response = link.voter.unless_stopped(call).await;
         Ok(response.unwrap_or(Err(CallError::Stopped))?)
     }
 
@@ -393,7 +434,8 @@ impl RaftNetworkV2<RaftTypes> for Peer {
             while link.open().await.is_err() {
                 time::sleep(self.options.peer_timeout / 2).await;
             }
-            self.call(RaftMessageType::Snapshot, &message, self.options.peer_timeout * 4).await
+            self.call_encoded(RaftMessageType::Snapshot, codec::encode(&message).into(), self.options.peer_timeout * 4)
+                .await
         };
         runtime::select! {
             sent = send => Ok(sent.map_err(RPCError::from)?),
@@ -419,4 +461,14 @@ pub struct SnapshotMessage {
     pub meta: SnapshotMeta,
     /// The encoded metadata image.
     pub image: EncodedBytes,
+}
+
+impl HasMemberships for SnapshotMessage {
+    fn memberships(&self) -> Vec<&Membership> {
+        self.meta.memberships()
+    }
+
+    fn edit_memberships(&mut self, edit: &mut dyn FnMut(&mut Membership)) {
+        self.meta.edit_memberships(edit);
+    }
 }

@@ -13,12 +13,14 @@ use std::collections::BTreeMap;
 pub const PART_BYTES: usize = 64 << 10;
 /// The maximum message size in bytes: the largest snapshot that fits in a MetadataFetch response.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
+/// The number of senders whose incomplete messages are kept. Only leaders send parts.
+const SENDERS_MAX: usize = 8;
 
 /// The body of a [`RaftMessageType::Part`]. The response to the last part is the response to the whole message.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MessagePart {
     /// The sending controller.
-    pub sender: BrokerId,
+    sender: BrokerId,
     /// A random id that all parts of a message share.
     message_id: u64,
     /// The byte position of this part in the message.
@@ -55,6 +57,9 @@ impl Reassembly {
     /// `INVALID_REQUEST` if the part is not the next part of the sender's latest message.
     pub fn add(&mut self, part: MessagePart) -> Result<Option<(RaftMessageType, Bytes)>, ErrorCode> {
         if part.position == 0 {
+            if self.0.len() >= SENDERS_MAX {
+                self.0.clear();
+            }
             self.0.insert(part.sender, (part.message_id, Vec::new()));
         }
         let (id, body) = self.0.get_mut(&part.sender).ok_or(ErrorCode::InvalidRequest)?;

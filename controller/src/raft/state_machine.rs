@@ -8,8 +8,10 @@
 use super::{
     admission::VoterSet,
     applied::AppliedMetadata,
+    codec::{self, HasMemberships},
     log_store::frames::{self, FileTail},
-    types::{self, ApplyResult, LogId, MetadataBatch, RaftTypes, Snapshot, SnapshotMeta, StoredMembership},
+    members::Members,
+    types::{self, ApplyResult, LogId, Membership, MetadataBatch, RaftTypes, Snapshot, SnapshotMeta, StoredMembership},
 };
 use crate::event::ControllerEvent;
 use bytes::Bytes;
@@ -70,8 +72,10 @@ struct SnapshotFile {
     /// The last entry that the file covers. Locked during a write, so that an older snapshot never replaces a newer
     /// one.
     covered: AsyncMutex<Option<LogId>>,
-    /// The voter set that overrides the stored one when the file is read.
-    voters: Lock<Option<VoterSet>>,
+    /// The voter set that overrides a stored static one when the file is read.
+    voters: Lock<VoterSet>,
+    /// The membership that the file had at startup.
+    first_membership: Option<Membership>,
 }
 
 impl SnapshotFile {
@@ -85,12 +89,8 @@ impl SnapshotFile {
         if scan.end != FileTail::Intact {
             return Err(self.unreadable("the file is corrupt"));
         }
-        let mut meta: SnapshotMeta = postcard::from_bytes(meta).map_err(|error| self.unreadable(&error.to_string()))?;
-        if let Some(voters) = &*self.voters.lock() {
-            let mut membership = meta.last_membership.membership().clone();
-            types::replace_voters(&mut membership, voters);
-            meta.last_membership = StoredMembership::new(*meta.last_membership.log_id(), membership);
-        }
+        let mut meta: SnapshotMeta = codec::decode(meta).map_err(|error| self.unreadable(&error.to_string()))?;
+        meta.edit_memberships(&mut |membership| types::replace_voters(membership, &self.voters.lock()));
         Ok(Some(Snapshot { meta, snapshot: Bytes::copy_from_slice(image) }))
     }
 
@@ -104,7 +104,7 @@ impl SnapshotFile {
             return Ok(());
         }
         let mut bytes = Vec::with_capacity(image.len() + 256);
-        frames::write(&mut bytes, 0, &postcard::to_stdvec(meta).map_err(io::Error::other)?);
+        frames::write(&mut bytes, 0, &codec::encode(meta));
         frames::write(&mut bytes, 0, image);
         self.disk.write_atomically(&self.file, &bytes).await?;
         *covered = meta.last_log_id;
@@ -124,11 +124,12 @@ impl StateMachine {
         metadata_versions: FeatureRange,
     ) -> io::Result<Self> {
         let (disk, file) = (disk.clone(), format!("{directory}/snapshot"));
-        let mut snapshots = SnapshotFile { disk, file, covered: AsyncMutex::new(None), voters: Lock::new(RANK, None) };
+        let (covered, voters) = (AsyncMutex::new(None), Lock::new(RANK, VoterSet::default()));
+        let mut snapshots = SnapshotFile { disk, file, covered, voters, first_membership: None };
         if let Some(Snapshot { meta, .. }) = snapshots.read()? {
             snapshots.covered = AsyncMutex::new(meta.last_log_id);
-            *snapshots.voters.lock() =
-                Some(VoterSet(meta.last_membership.voter_ids().collect())).filter(|ids| !ids.0.is_empty());
+            let membership = meta.last_membership.membership();
+            snapshots.first_membership = membership.voter_ids().next().map(|_| membership.clone());
         }
         let position = Lock::new(RANK, AppliedPosition::default());
         Ok(Self(Arc::new(Shared {
@@ -140,10 +141,14 @@ impl StateMachine {
         })))
     }
 
-    /// Overrides the voter set that readers of the snapshot see, and returns the one stored in the file. Called before
-    /// Raft starts.
-    pub fn replace_voters(&self, voters: &VoterSet) -> Option<VoterSet> {
-        self.0.snapshots.voters.lock().replace(voters.clone())
+    /// Returns the membership that the snapshot had at startup, if there was one.
+    pub fn first_membership(&self) -> Option<Membership> {
+        self.0.snapshots.first_membership.clone()
+    }
+
+    /// Overrides the static voter set that readers of the snapshot see. Called before Raft starts.
+    pub fn replace_voters(&self, voters: &VoterSet) {
+        *self.0.snapshots.voters.lock() = voters.clone();
     }
 
     /// Returns the id of the last applied entry.
@@ -220,11 +225,16 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
                 EntryPayload::Normal(batch) => self.apply_batch(entry.log_id.committed_leader_id().term, batch)?,
                 EntryPayload::Blank | EntryPayload::Membership(_) => ApplyResult::Applied(self.0.applied.end()),
             };
+            let membership = entry.memberships().pop().map(|it| StoredMembership::new(Some(entry.log_id), it.clone()));
+            if let Some(members) = membership.as_ref().and_then(Members::of_dynamic) {
+                let voters = || members.voter_keys().map(|key| (key.id, key.directory_id)).collect();
+                emit(|| ControllerEvent::VotersCommitted { index: entry.log_id.index, voters: voters() });
+            }
             {
                 let mut position = self.0.position.lock();
                 position.last = Some(entry.log_id);
-                if let EntryPayload::Membership(membership) = &entry.payload {
-                    position.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
+                if let Some(membership) = membership {
+                    position.membership = membership;
                 }
             }
             if let Some(responder) = responder {

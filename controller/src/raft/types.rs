@@ -2,7 +2,7 @@
 //!
 //! They are kept in a separate, rarely changed file because code that uses them is slow to compile.
 
-use super::admission::VoterSet;
+use super::{admission::VoterSet, members::MemberEndpoint};
 use bytes::Bytes;
 use protocol::ids::{BrokerId, MetadataOffset};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -14,7 +14,7 @@ openraft::declare_raft_types!(
         D = MetadataBatch,
         R = ApplyResult,
         NodeId = BrokerId,
-        Node = openraft::EmptyNode,
+        Node = RaftNode,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, BrokerId>,
         AsyncRuntime = runtime::raft::RaftRuntime,
 );
@@ -32,13 +32,27 @@ pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<RaftTypes>;
 /// A snapshot's metadata and its encoded image.
 pub type Snapshot = openraft::alias::SnapshotOf<RaftTypes, Bytes>;
 
-/// Replaces the voter set of a membership and returns the previous set.
-pub fn replace_voters(
-    membership: &mut openraft::Membership<BrokerId, openraft::EmptyNode>,
-    voters: &VoterSet,
-) -> VoterSet {
-    let before = std::mem::replace(membership, openraft::Membership::new_with_defaults(vec![voters.0.clone()], []));
-    VoterSet(before.voter_ids().collect())
+/// The voters and the observers.
+pub type Membership = openraft::Membership<BrokerId, RaftNode>;
+
+/// What a membership says about one of its nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaftNode {
+    /// `None` in a static quorum. [`super::codec`] encodes it.
+    #[serde(skip)]
+    pub endpoint: Option<MemberEndpoint>,
+}
+
+/// Returns whether a membership is that of a dynamic quorum.
+pub fn is_dynamic(membership: &Membership) -> bool {
+    membership.nodes().any(|(_, node)| node.endpoint.is_some())
+}
+
+/// Replaces the voter set of a static quorum's membership.
+pub fn replace_voters(membership: &mut Membership, voters: &VoterSet) {
+    if !is_dynamic(membership) && !voters.0.is_empty() {
+        *membership = Membership::new_with_defaults(vec![voters.0.clone()], []);
+    }
 }
 
 /// The payload of a log entry: metadata records that are committed and applied atomically.
@@ -147,7 +161,7 @@ mod tests {
     #[test]
     fn raft_messages_round_trip_through_postcard() {
         let vote = Vote::new(3, BrokerId(2));
-        let members = BTreeMap::from([1, 2, 3].map(|id| (BrokerId(id), openraft::EmptyNode::new())));
+        let members = BTreeMap::from([1, 2, 3].map(|id| (BrokerId(id), RaftNode::default())));
         let voters = members.keys().copied().collect();
         let membership = openraft::Membership::new(vec![voters], members).unwrap();
         let batch = MetadataBatch {

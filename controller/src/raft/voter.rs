@@ -1,23 +1,32 @@
 //! The local voter state: this controller's status, peer compatibility checks, and the file that records whether it has
 //! caught up.
 //!
-//! The rules are in [`super::admission`]. The configured voters override those in the Raft log, so the voter set
-//! changes through restarts and never through a log entry.
+//! The rules are in [`super::admission`]. In a static quorum, the configured voters override those in the Raft log, so
+//! the voter set changes through restarts. Once the log lists the members of a dynamic quorum, it alone counts.
 
 use super::{
     DIRECTORY, QuorumConfig, RaftStartError,
-    admission::{Participation, RaftProgress, VoterSet, VoterStatus},
+    admission::{Participation, QuorumView, RaftProgress, VoterSet, VoterStatus},
     applied::AppliedMetadata,
     log_store::LogStore,
-    types::{LogId, Vote},
+    members::{Members, ReplicaKey},
+    types::{LogId, RaftTypes, StoredMembership, Vote},
 };
-use metadata::record::FeatureRange;
+use openraft::{ServerState, metrics::RaftServerMetrics};
 use protocol::ids::BrokerId;
+use requests::address::is_loopback;
 use runtime::{
     disk::Disk,
     sync::{Lock, ShutdownTrigger, shutdown, watch},
 };
-use std::{collections::BTreeMap, io};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 /// The lock rank of the mismatch table. No other lock is taken while this one is held.
 const RANK: u8 = 44;
@@ -91,14 +100,33 @@ impl VotersFile {
     }
 }
 
+/// The kind of quorum that the log and the snapshot have at startup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LoggedVoters {
+    /// They list no voters.
+    None,
+    /// They were written by a static quorum of these voters.
+    Static(VoterSet),
+    /// They list the members of a dynamic quorum.
+    Dynamic,
+}
+
 /// This controller's voter state, shared by the Raft RPC handlers and the peer connections.
 pub struct LocalVoter {
-    node_id: BrokerId,
-    voters: VoterSet,
+    quorum: Arc<QuorumConfig>,
+    /// Whether the format, the log or another controller has shown that the quorum is dynamic.
+    is_dynamic: AtomicBool,
+    /// Raft's role and membership, once it has started.
+    pub server: OnceLock<watch::Receiver<RaftServerMetrics<RaftTypes>>>,
+    /// The address that each member last gave as its own.
+    advertised: Lock<BTreeMap<ReplicaKey, String>>,
+    /// The latest status that a member of an existing dynamic quorum has sent while this controller had found none.
+    caller: Lock<Option<VoterStatus>>,
+    /// Limits the warning about a loopback address to one line.
+    loopback_warning: std::sync::Once,
     /// The voter set and stage found on disk at startup.
     stored: VotersFile,
     had_voters_file: bool,
-    metadata_versions: FeatureRange,
     /// The disk of the metadata log.
     pub disk: Disk,
     /// The Raft log.
@@ -116,40 +144,49 @@ pub struct LocalVoter {
 }
 
 impl LocalVoter {
-    /// Validates the configured voters against the state on disk. `logged` is the voter set in the log or the snapshot.
+    /// Validates the configured voters against the state on disk, which `logged` summarizes.
     ///
     /// # Errors
-    /// If the voter change is unsafe or the `voters` file cannot be read.
+    /// If the voter change is unsafe, the quorum is static and has no configured voters, or the `voters` file cannot be
+    /// read.
     pub fn open(
         disk: &Disk,
-        quorum: &QuorumConfig,
+        quorum: Arc<QuorumConfig>,
         (log, applied): (LogStore, AppliedMetadata),
-        logged: Option<VoterSet>,
+        logged: LoggedVoters,
     ) -> Result<Self, RaftStartError> {
         let voters = quorum.voter_set();
         let file = VotersFile::read(disk).map_err(RaftStartError::VotersFile)?;
         let progress = log.progress();
         let had_voters_file = file.is_some();
+        let is_dynamic = voters.0.is_empty() || logged == LoggedVoters::Dynamic;
         let stored = file.unwrap_or_else(|| VotersFile {
-            voters: logged.unwrap_or_else(|| voters.clone()),
+            voters: if let LoggedVoters::Static(logged) = &logged { logged.clone() } else { voters.clone() },
             stage: VoterStage::Voting,
         });
-        if stored.stage == VoterStage::CatchingUp && !stored.voters.0.is_subset(&voters.0) {
+        // An observer has a static log for a while, if it replays that of a quorum that was upgraded.
+        if is_dynamic && matches!(logged, LoggedVoters::Static(_)) && stored.stage != VoterStage::CatchingUp {
+            return Err(RaftStartError::VotersMissing { stored: stored.voters });
+        }
+        if !is_dynamic && stored.stage == VoterStage::CatchingUp && !stored.voters.0.is_subset(&voters.0) {
             return Err(RaftStartError::VotersRemovedEarly { stored: stored.voters });
         }
         // A quorum that never had a leader has no committed entries to lose.
-        if progress.has_history() && !stored.voters.can_change_to(&voters) {
+        if !is_dynamic && progress.has_history() && !stored.voters.can_change_to(&voters) {
             return Err(RaftStartError::VotersRemoved { stored: stored.voters, configured: voters });
         }
         let is_empty = progress == RaftProgress::default();
-        let is_voting = !is_empty && stored.voters == voters && stored.stage == VoterStage::Voting;
+        let is_voting = !is_empty && (is_dynamic || stored.voters == voters) && stored.stage == VoterStage::Voting;
         let is_voting = runtime::mutated!("empty-voter-votes", is_voting, is_voting || is_empty);
         Ok(Self {
-            node_id: quorum.node_id,
-            voters,
+            quorum,
+            is_dynamic: AtomicBool::new(is_dynamic),
+            server: OnceLock::new(),
+            advertised: Lock::new(RANK, BTreeMap::new()),
+            caller: Lock::new(RANK, None),
+            loopback_warning: std::sync::Once::new(),
             stored,
             had_voters_file,
-            metadata_versions: quorum.metadata_versions,
             disk: disk.clone(),
             log,
             applied,
@@ -159,6 +196,63 @@ impl LocalVoter {
             failure: watch::channel(None).0,
             stop: shutdown().0,
         })
+    }
+
+    fn logged_members(&self, select: fn(&RaftServerMetrics<RaftTypes>) -> &StoredMembership) -> Option<Members> {
+        Members::of_dynamic(select(&self.server.get()?.borrow()))
+    }
+
+    /// Returns the members in the log's last entry that lists any, or else those of the configuration or the format.
+    pub fn members(&self) -> Members {
+        self.logged_members(|server| &server.membership_config).unwrap_or_else(|| self.quorum.first_members())
+    }
+
+    /// Like [`Self::members`], for the committed part of the log.
+    pub fn committed_members(&self) -> Members {
+        self.logged_members(|server| &server.committed_membership_config).unwrap_or_else(|| self.quorum.first_members())
+    }
+
+    /// Returns whether this controller is part of a dynamic quorum, or waits to join one.
+    pub fn is_dynamic(&self) -> bool {
+        self.is_dynamic.load(Ordering::Acquire) || self.members().is_dynamic()
+    }
+
+    /// Records that other controllers have a dynamic quorum, whatever this one is configured with.
+    pub fn found_dynamic_quorum(&self) {
+        self.is_dynamic.store(true, Ordering::Release);
+    }
+
+    /// Returns the addresses through which this controller finds a dynamic quorum.
+    pub fn bootstrap_servers(&self) -> &[String] {
+        &self.quorum.dynamic.bootstrap_servers
+    }
+
+    /// Returns the `host:port` at which this controller wants to be reached. Neither a guess nor a loopback address
+    /// replaces a known one.
+    pub fn address(&self) -> String {
+        let (members, dynamic) = (self.members(), &self.quorum.dynamic);
+        match (dynamic.advertised_address.clone(), members.get(self.quorum.key())) {
+            (Some(advertised), Some(own)) if is_loopback(&advertised) && !is_loopback(&own.address) => {
+                if members.is_dynamic() {
+                    self.loopback_warning.call_once(|| {
+                        tracing::warn!("controller keeps the address {}: correct advertised.listeners", own.address);
+                    });
+                }
+                own.address.clone()
+            }
+            (Some(advertised), _) => advertised,
+            (None, own) => own.map_or(&dynamic.guessed_address, |own| &own.address).clone(),
+        }
+    }
+
+    /// Returns the status of a controller that has looked for this one, and whose quorum no bootstrap server may know.
+    pub fn caller(&self) -> Option<VoterStatus> {
+        self.caller.lock().clone()
+    }
+
+    /// Returns the address that a member last gave as its own. If a majority has moved, no leader can store it.
+    pub fn advertised_by(&self, key: ReplicaKey) -> Option<String> {
+        self.advertised.lock().get(&key).cloned()
     }
 
     /// Runs `work`, and cancels it when Raft stops. openraft logs an error for each message that it receives after
@@ -178,14 +272,15 @@ impl LocalVoter {
     /// [`RaftStartError::VotersFile`].
     pub async fn begin_change(&self) -> Result<(), RaftStartError> {
         let VotersFile { voters: stored, stage } = self.stored.clone();
-        if stored == self.voters {
+        let voters = self.quorum.voter_set();
+        if stored == voters || self.is_dynamic() {
             return Ok(());
         }
         runtime::reachable!("controller: the voters changed");
-        tracing::warn!(from = %stored, to = %self.voters, "controller.quorum.voters changed");
+        tracing::warn!(from = %stored, to = %voters, "controller.quorum.voters changed");
         let file = match stage {
             VoterStage::CatchingUp => return Ok(()),
-            _ if !self.log.progress().has_history() => VotersFile { voters: self.voters.clone(), stage },
+            _ if !self.log.progress().has_history() => VotersFile { voters, stage },
             _ => VotersFile { voters: stored, stage: VoterStage::Changing },
         };
         file.write(&self.disk).await.map_err(RaftStartError::VotersFile)
@@ -205,14 +300,23 @@ impl LocalVoter {
     pub fn status(&self) -> VoterStatus {
         let progress = self.log.progress();
         let is_catching_up = matches!(*self.participation.borrow(), Participation::CatchingUp(_));
+        let view = QuorumView {
+            directory_id: self.quorum.key().directory_id,
+            address: self.address(),
+            is_dynamic: self.is_dynamic(),
+            is_leader: self.server.get().is_some_and(|server| server.borrow().state == ServerState::Leader),
+            members: self.logged_members(|server| &server.membership_config),
+            initial_voters: self.quorum.initial_voters(),
+        };
         VoterStatus {
-            node_id: self.node_id,
-            voters: self.voters.clone(),
+            node_id: self.quorum.node_id,
+            voters: self.members().voters(),
             progress,
             is_voting: self.is_voting(),
             has_history: progress.has_history() || self.had_voters_file || is_catching_up,
             history: self.applied.image().history(),
-            metadata_versions: self.metadata_versions,
+            metadata_versions: self.quorum.metadata_versions,
+            view: Some(view),
         }
     }
 
@@ -222,7 +326,9 @@ impl LocalVoter {
     /// If a disk operation fails.
     pub async fn store(&self, stage: VoterStage) -> io::Result<()> {
         self.log.flush().await?;
-        VotersFile { voters: self.voters.clone(), stage }.write(&self.disk).await
+        // Only a static quorum compares the voters in the file with anything.
+        let voters = if self.is_dynamic() { VoterSet([self.quorum.node_id].into()) } else { self.quorum.voter_set() };
+        VotersFile { voters, stage }.write(&self.disk).await
     }
 
     /// Checks a peer's voter set and history. Fails this controller if so many peers have diverged that no majority can
@@ -231,18 +337,36 @@ impl LocalVoter {
     /// # Errors
     /// The mismatch that rules out communication with the peer.
     pub fn check_peer(&self, peer: &VoterStatus) -> Result<(), PeerMismatch> {
+        let members = self.members();
+        let voters = members.voters();
         let mismatch = if self.applied.image().history().diverges_from(&peer.history) {
             PeerMismatch::History
-        } else if peer.voters != self.voters {
+        } else if peer.voters != voters && !peer.is_dynamic() && !self.is_dynamic() {
             PeerMismatch::Voters(peer.voters.clone())
         } else {
             self.mismatches.lock().remove(&peer.node_id);
+            let is_discovering = *self.participation.borrow() == Participation::Discovering;
+            if is_discovering && peer.has_history && peer.members().is_some() && peer.node_id != self.quorum.node_id {
+                *self.caller.lock() = Some(peer.clone());
+            }
+            if let Some(view) = peer.view.as_ref().filter(|_| members.key_of(peer.node_id) == Some(peer.key())) {
+                let mut advertised = self.advertised.lock();
+                advertised.retain(|key, _| members.get(*key).is_some());
+                advertised.insert(peer.key(), view.address.clone());
+            }
             return Ok(());
         };
-        if !self.voters.0.contains(&peer.node_id) {
-            if mismatch == PeerMismatch::History {
+        if !members.has_voter(peer.key()) {
+            let has_own_id = peer.members().is_some_and(|theirs| theirs.voters().0.contains(&self.quorum.node_id));
+            if mismatch == PeerMismatch::History && has_own_id && voters.0.iter().eq([&self.quorum.node_id]) {
+                // This controller lost its disk, and founded a quorum of its own while the others were away.
+                self.fail_as_diverged(&format!("controllers {} are at {}", peer.voters, peer.history.position()));
+            } else if mismatch == PeerMismatch::History {
                 self.second_quorum_warning.call_once(|| {
-                    let advice = "set the same controller.quorum.voters on every node";
+                    let advice = match self.is_dynamic() {
+                        true => "format all controllers but the initial ones with --no-initial-controllers",
+                        false => "set the same controller.quorum.voters on every node",
+                    };
                     tracing::error!(voters = %peer.voters, "another quorum has this cluster's id: {advice}");
                 });
             }
@@ -251,13 +375,14 @@ impl LocalVoter {
         let (is_new, diverged) = {
             let mut mismatches = self.mismatches.lock();
             let is_new = mismatches.insert(peer.node_id, mismatch.clone()).as_ref() != Some(&mismatch);
+            mismatches.retain(|id, _| voters.0.contains(id));
             let diverged = mismatches.iter().filter(|(_, mismatch)| **mismatch == PeerMismatch::History);
             (is_new, VoterSet(diverged.map(|(id, _)| *id).collect()))
         };
         if is_new {
-            tracing::warn!(voters = %self.voters, "controller {} excluded from the quorum: {mismatch}", peer.node_id);
+            tracing::warn!(%voters, "controller {} excluded from the quorum: {mismatch}", peer.node_id);
         }
-        if mismatch == PeerMismatch::History && self.voters.0.len() - diverged.0.len() < self.voters.majority() {
+        if mismatch == PeerMismatch::History && voters.0.len() - diverged.0.len() < voters.majority() {
             self.fail_as_diverged(&format!("controllers {diverged} are at {}", peer.history.position()));
         }
         Err(mismatch)
@@ -280,7 +405,7 @@ impl LocalVoter {
             "the metadata log has diverged from the quorum's: controller {} is at {own}, and {others}. A majority of the controllers \
              lost its metadata, or was restored from a backup. To keep this controller's metadata, stop the others, move their {DIRECTORY} \
              away, and start this controller before them. To keep theirs, move {}/{DIRECTORY} away and start this controller again",
-            self.node_id,
+            self.quorum.node_id,
             self.disk.root(),
         )));
     }

@@ -18,15 +18,18 @@ use metadata::config::Properties;
 use protocol::{
     error_code::ErrorCode,
     frame::{FrameError, RequestHead, decode_body},
-    internal::{MetadataFetchRequest, RaftRequest, RaftResponse},
+    ids::BrokerId,
+    internal::{MetadataFetchRequest, RaftMessageType, RaftRequest, RaftResponse},
     messages::{
-        ApiVersionsRequest, DescribeClusterRequest, Encodable, EnvelopeRequest, HeaderVersion, SaslAuthenticateRequest,
-        SaslHandshakeRequest,
+        ApiVersionsRequest, DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, Encodable,
+        EnvelopeRequest, HeaderVersion, SaslAuthenticateRequest, SaslHandshakeRequest,
     },
 };
 use requests::{
     authorizer::{AclOperation, Authorizer, Resource},
     context::{RequestContext, ResponseAction, ResponseFuture},
+    describe_acls,
+    describe_configs::{self, DescribedNode},
     metrics::ServerMetrics,
     quotas::QuotaManager,
     sasl_session,
@@ -61,7 +64,8 @@ pub struct ControllerApis {
 }
 
 /// Declares the dispatch of the controller plane's APIs in the table of `protocol::api`. An operation goes to the event
-/// loop, and any other request to the method that its row names.
+/// loop, an admin client's change takes the path of a forwarded one, and any other request goes to the method that its
+/// row names.
 macro_rules! dispatch {
     ([$($module:ident: $operation:ty,)*] [$($method:ident: $request:ty,)*]) => {
         impl ControllerApis {
@@ -78,7 +82,7 @@ macro_rules! dispatch {
                 Ok(match head.api_key.0 {
                     $(<$operation as Request>::KEY => self.submit::<$operation>(context, decode_body(head)?),)*
                     $(<$request as Request>::KEY => self.$method(context, decode_body(head)?),)*
-                    _ => return Err(FrameError::UnknownApi(head.api_key)),
+                    _ => Box::pin(envelope::handle_direct(self, context, head.clone())),
                 })
             }
         }
@@ -108,6 +112,18 @@ impl ControllerApis {
 
     fn describe_cluster(self: Arc<Self>, context: RequestContext, request: DescribeClusterRequest) -> ResponseFuture {
         Box::pin(async move { context.respond(&reads::describe_cluster(&self, &context, &request)) })
+    }
+
+    fn describe_acls(self: Arc<Self>, context: RequestContext, request: DescribeAclsRequest) -> ResponseFuture {
+        Box::pin(async move { describe_acls::respond(&self.authorizer, &context, &request) })
+    }
+
+    fn describe_configs(self: Arc<Self>, context: RequestContext, request: DescribeConfigsRequest) -> ResponseFuture {
+        Box::pin(async move {
+            let image = self.raft.applied().image();
+            let node = DescribedNode { id: self.quorum.node_id, properties: &self.properties, image: &image };
+            describe_configs::respond(&node, &context, &request)
+        })
     }
 
     fn metadata_fetch(self: Arc<Self>, context: RequestContext, request: MetadataFetchRequest) -> ResponseFuture {
@@ -175,7 +191,9 @@ impl ControllerApis {
         let result = async {
             authorized?;
             self.check_cluster_id(&request.cluster_id)?;
-            if request.target != self.quorum.node_id {
+            // A controller does not know the node id of a bootstrap server.
+            let is_for_any = (request.kind, request.target) == (RaftMessageType::Status, BrokerId::NONE);
+            if request.target != self.quorum.node_id && !is_for_any {
                 tracing::warn!(target = request.target.0, "Raft request rejected: addressed to a different controller");
                 return Err(ErrorCode::InvalidRequest);
             }

@@ -51,7 +51,10 @@ impl Ledger {
                 let leader = *self.leaders.entry(*term).or_insert(node);
                 assert_eq!(leader, node, "two leaders in term {term}");
             }
-            ControllerEvent::Voting | ControllerEvent::Resigned { .. } | ControllerEvent::BrokerDead { .. } => {}
+            ControllerEvent::Voting
+            | ControllerEvent::VotersCommitted { .. }
+            | ControllerEvent::Resigned { .. }
+            | ControllerEvent::BrokerDead { .. } => {}
         }
     }
 }

@@ -24,6 +24,7 @@ mod man;
 mod partition_table;
 mod produce;
 mod profile;
+mod quorum;
 pub mod server;
 mod sim;
 pub mod storage;
@@ -61,6 +62,7 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     Console(console::ConsoleArgs),
     Broker(broker::BrokerArgs),
+    Quorum(quorum::QuorumArgs),
     Topic(topic::TopicArgs),
     Config(config::ConfigArgs),
     Produce(produce::ProduceArgs),
@@ -170,6 +172,7 @@ pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
         Some(Command::Cluster(command)) => command.run(),
         Some(Command::Console(command)) => command.run(),
         Some(Command::Broker(command)) => command.run(),
+        Some(Command::Quorum(command)) => command.run(),
         Some(Command::Topic(command)) => command.run(),
         Some(Command::Config(command)) => command.run(),
         Some(Command::Produce(command)) => command.run(),

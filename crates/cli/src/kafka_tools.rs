@@ -13,6 +13,7 @@ mod console_producer;
 mod consumer_groups;
 mod dump_log;
 mod get_offsets;
+mod metadata_quorum;
 mod options;
 mod server_start;
 mod server_stop;
@@ -66,6 +67,7 @@ const TOOLS: &[&Tool] = &[
     &dump_log::TOOL,
     &broker_api_versions::TOOL,
     &cluster::TOOL,
+    &metadata_quorum::TOOL,
 ];
 
 /// The options that every tool accepts.
@@ -74,6 +76,11 @@ const VERSION: OptionSpec = OptionSpec::flag(&["--version"], "Display gregor's v
 /// The options of the tools that connect to a cluster.
 const BOOTSTRAP: OptionSpec =
     OptionSpec::value(&["--bootstrap-server", "--broker-list"], "HOST:PORT,..", "The Kafka servers to connect to.");
+const BOOTSTRAP_CONTROLLER: OptionSpec = OptionSpec::value(
+    &["--bootstrap-controller", "-C"],
+    "HOST:PORT,..",
+    "The controllers to connect to, instead of brokers.",
+);
 const COMMAND_CONFIG: OptionSpec = OptionSpec::value(
     &["--command-config"],
     "FILE",
@@ -161,11 +168,17 @@ impl ToolClientConfig {
     /// Applies only `--bootstrap-server` and the properties of the connections. The tool passes each of the other
     /// properties that it does not know to [`Self::set`].
     fn connection_only(options: &ToolOptions) -> Result<Self, CliError> {
-        let servers = options.get("--bootstrap-server");
-        let servers = servers.ok_or_else(|| CliError::new("--bootstrap-server must be specified"))?;
+        let (servers, are_controllers) =
+            match (options.get("--bootstrap-server"), options.get("--bootstrap-controller")) {
+                (Some(servers), None) => (servers, false),
+                (None, Some(controllers)) => (controllers, true),
+                (None, None) => return Err(CliError::new("--bootstrap-server must be specified")),
+                _ => return Err(CliError::new("specify only one of --bootstrap-server and --bootstrap-controller")),
+            };
         let servers = properties::split_list(servers).map(String::from).collect();
         let properties = client_properties(options)?;
-        Ok(Self { cluster: client_config::cluster_options(servers, &properties)?, timeout: ADMIN_TIMEOUT })
+        let cluster = ClusterOptions { are_controllers, ..client_config::cluster_options(servers, &properties)? };
+        Ok(Self { cluster, timeout: ADMIN_TIMEOUT })
     }
 
     fn set(&mut self, key: &str, value: &str) -> Result<(), CliError> {

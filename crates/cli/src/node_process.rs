@@ -48,7 +48,9 @@ pub fn host_name() -> String {
 /// Converts an error of [`Node::format`]. An invalid argument is a usage error.
 pub fn format_error(error: NodeError) -> CliError {
     match error {
-        NodeError::InvalidUser(_) | NodeError::EmptyClusterId => CliError::usage(error.to_string()),
+        NodeError::InvalidUser(_) | NodeError::InvalidFormatOption(_) | NodeError::EmptyClusterId => {
+            CliError::usage(error.to_string())
+        }
         _ => error.into(),
     }
 }

@@ -1,7 +1,7 @@
-//! The users that a new cluster starts with: `storage format --add-scram`, and the file that holds them until the first
-//! controller becomes active (KIP-900).
+//! The files that hold what `storage format` says about a new cluster, until the first controller becomes active: its
+//! users (`--add-scram`, KIP-900), features and voters.
 
-use crate::NodeError;
+use crate::{NodeError, format_options::ClusterFormat};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use metadata::record::Record;
 use protocol::security::{SCRAM_ITERATIONS, ScramMechanism};
@@ -13,6 +13,8 @@ use std::{collections::BTreeMap, io, path::Path};
 pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
 /// The file in the metadata directory. Each line is one metadata record in Base64.
 const FILE: &str = "bootstrap.users";
+/// The file beside it that has the features and the voters, unless both are the defaults.
+const FORMAT_FILE: &str = "bootstrap.properties";
 
 /// Parses `SCRAM-SHA-256=[name=alice,password=secret]`, or the form with `salt`, `saltedpassword` and `iterations`
 /// (`ScramParser`). An error never quotes the text.
@@ -60,6 +62,30 @@ pub(super) async fn write(disk: &Disk, users: &[Record]) -> Result<(), NodeError
     written.map_err(|source| NodeError::Io { path: Path::new(&disk.root()).join(FILE), source })
 }
 
+/// Writes the features and the voters. A format that was interrupted may have left others.
+pub(super) async fn write_format(disk: &Disk, format: &ClusterFormat) -> Result<(), NodeError> {
+    if *format == ClusterFormat::default() && !disk.exists(FORMAT_FILE) {
+        return Ok(());
+    }
+    let written = disk.write_atomically(FORMAT_FILE, format.encode().as_bytes()).await;
+    written.map_err(|source| NodeError::Io { path: Path::new(&disk.root()).join(FORMAT_FILE), source })
+}
+
+/// Returns what [`write_format`] stored.
+pub(super) fn read_format(disk: &Disk) -> Result<ClusterFormat, NodeError> {
+    let format = ClusterFormat::decode(&read_text(disk, FORMAT_FILE)?);
+    format.ok_or_else(|| NodeError::CorruptBootstrapFile(Path::new(&disk.root()).join(FORMAT_FILE)))
+}
+
+/// A missing file is empty.
+fn read_text(disk: &Disk, file: &str) -> Result<String, NodeError> {
+    match disk.read(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        Err(source) => Err(NodeError::Io { path: Path::new(&disk.root()).join(file), source }),
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+    }
+}
+
 /// Makes the metadata log private to its owner, because it holds SCRAM credentials and the cluster secret.
 pub(super) fn protect_log(disk: &Disk) {
     if let Err(error) = disk.make_directory_private(METADATA_LOG) {
@@ -69,15 +95,10 @@ pub(super) fn protect_log(disk: &Disk) {
 
 /// Returns the users that [`write()`] stored, if any.
 pub(super) fn read(disk: &Disk) -> Result<Vec<Record>, NodeError> {
-    let path = Path::new(&disk.root()).join(FILE);
-    let text = match disk.read(FILE) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(source) => return Err(NodeError::Io { path, source }),
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-    };
+    let (path, text) = (Path::new(&disk.root()).join(FILE), read_text(disk, FILE)?);
     let record = |line| Record::decode(&BASE64_STANDARD.decode(line).ok()?).ok();
     let users = text.lines().map(|line| record(line).filter(|it| matches!(it, Record::UserScramCredential { .. })));
-    users.collect::<Option<_>>().ok_or(NodeError::CorruptUsers(path))
+    users.collect::<Option<_>>().ok_or(NodeError::CorruptBootstrapFile(path))
 }
 
 #[cfg(test)]

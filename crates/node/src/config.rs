@@ -1,19 +1,19 @@
 //! Pure. A node's roles, listeners, voters and directories, as parsed from its properties (`KafkaConfig`).
 
+mod quorum;
 mod security;
 mod validation;
 
 use crate::NodeError;
 use broker::{BrokerConfig, ListenerConfig};
-use controller::ControllerConfig;
+use controller::{ControllerConfig, DynamicQuorumConfig, address::host_and_port};
 use metadata::config::{Properties, limits};
 use protocol::ids::BrokerId;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    sync::Arc,
-};
+use quorum::QuorumAddresses;
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 use validation::ParsedConfig;
+
+pub(crate) use quorum::is_reachable;
 
 /// A listener in the form `NAME://host:port`, as in `listeners`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct NodeConfig {
     inter_broker_listener: String,
     /// The name and the bind address of the controller's listeners; empty unless the node is a controller.
     controller_listeners: Vec<(String, String)>,
-    voters: BTreeMap<BrokerId, String>,
+    quorum: QuorumAddresses,
     rack: Option<String>,
     properties: Arc<Properties>,
 }
@@ -70,8 +70,7 @@ impl NodeConfig {
         let controller_names: BTreeSet<String> = ordered_names.iter().cloned().collect();
         let controllers: Vec<_> =
             ordered_names.iter().filter_map(|name| listeners.iter().find(|it| it.name == *name)).collect();
-        let voter_list = get("controller.quorum.voters");
-        let voters = voters(voter_list.as_deref(), id, controllers.first().copied())?;
+        let own = quorum::OwnListeners { host_name, listeners: &controllers, advertised: &advertised };
         if roles.contains("controller") && controllers.is_empty() {
             return Err(invalid(
                 "controller.listener.names",
@@ -80,17 +79,16 @@ impl NodeConfig {
         }
         let inter_broker = get("inter.broker.listener.name").or_else(|| get("security.inter.broker.protocol"));
         let of_broker = listeners.iter().filter(|listener| !controller_names.contains(&listener.name));
-        // With `localhost`, a follower on another host would connect to itself.
-        let default_host = if is_distributed(id, &voters) { host_name } else { "localhost" };
+        let quorum = QuorumAddresses::parse(&properties, id, &own)?;
+        let default_host = quorum.default_host(id, &own);
         ParsedConfig {
             properties: &properties,
-            host_name,
             id,
             roles: &roles,
             listeners: &listeners,
             advertised: &advertised,
             controller_names: &controller_names,
-            voters: &voters,
+            voters: &quorum.voters,
         }
         .validate()?;
         security::check(&properties)?;
@@ -107,7 +105,7 @@ impl NodeConfig {
                 .iter()
                 .map(|listener| (listener.name.clone(), listener.bind_address()))
                 .collect(),
-            voters,
+            quorum,
             rack,
             properties: Arc::new(properties),
         })
@@ -139,15 +137,36 @@ impl NodeConfig {
 
     /// Returns whether the node is the only voter, although its configuration is that of a dynamic quorum (KIP-853).
     pub(crate) fn is_standalone(&self) -> bool {
-        self.voters.keys().eq([&self.id]) && !self.properties.list("controller.quorum.bootstrap.servers").is_empty()
+        self.quorum.voters.keys().eq([&self.id]) && !self.properties.list(quorum::BOOTSTRAP_SERVERS).is_empty()
+    }
+
+    /// Returns whether the node is a controller that knows the others only as bootstrap servers.
+    pub fn needs_dynamic_quorum(&self) -> bool {
+        self.is_controller() && self.quorum.voters.is_empty()
+    }
+
+    /// Returns the `host:port` at which others reach the controller; `None` if the node is not one.
+    pub fn controller_address(&self) -> Option<String> {
+        let QuorumAddresses { advertised_address, guessed_address, .. } = &self.quorum;
+        advertised_address.clone().or(guessed_address.clone())
     }
 
     pub(crate) fn controller(&self, cluster_id: &str) -> Option<ControllerConfig> {
         let ((_, bind), others) = self.controller_listeners.split_first()?;
+        let QuorumAddresses { voters, bootstrap_servers, advertised_address, guessed_address } = self.quorum.clone();
+        let other_voters = voters.iter().filter(|(id, _)| **id != self.id).map(|(_, address)| address.clone());
+        let dynamic = DynamicQuorumConfig {
+            advertised_address,
+            guessed_address: guessed_address?,
+            bootstrap_servers: bootstrap_servers.into_iter().chain(other_voters).collect(),
+            auto_join: self.properties.boolean("controller.quorum.auto.join.enable"),
+            ..DynamicQuorumConfig::default()
+        };
         Some(ControllerConfig {
             inter_broker_listener: self.inter_broker_listener.clone(),
             other_listeners: others.to_vec(),
-            ..ControllerConfig::new(self.id, cluster_id, bind, self.voters.clone(), Arc::clone(&self.properties))
+            dynamic,
+            ..ControllerConfig::new(self.id, cluster_id, bind, voters, Arc::clone(&self.properties))
         })
     }
 
@@ -158,7 +177,8 @@ impl NodeConfig {
             rack: self.rack.clone(),
             listeners: self.broker_listeners.clone(),
             inter_broker_listener: self.inter_broker_listener.clone(),
-            controllers: self.voters.clone(),
+            controllers: self.quorum.voters.clone(),
+            bootstrap_servers: self.quorum.bootstrap_servers.clone(),
             properties: Arc::clone(&self.properties),
         })
     }
@@ -182,10 +202,6 @@ fn split_list(text: &str) -> impl Iterator<Item = &str> {
 
 fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host == "0.0.0.0" || host == "::"
-}
-
-fn host_and_port(host: &str, port: impl std::fmt::Display) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 impl Endpoint {
@@ -216,40 +232,11 @@ fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, NodeError> {
     split_list(text).map(endpoint).collect()
 }
 
-/// Parses `controller.quorum.voters` (`1@host:9093,..`). The only controller of a cluster may omit it.
-fn voters(text: Option<&str>, id: BrokerId, local: Option<&Endpoint>) -> Result<BTreeMap<BrokerId, String>, NodeError> {
-    let key = "controller.quorum.voters";
-    match (text, local) {
-        (Some(text), _) => {
-            let mut voters = BTreeMap::new();
-            for part in text.split(',') {
-                let bad = || invalid(key, &format!("has '{part}': write it as 1@host:9093"));
-                let (id, address) = part.trim().split_once('@').ok_or_else(bad)?;
-                let earlier = voters.insert(BrokerId(id.parse().map_err(|_| bad())?), address.to_string());
-                if earlier.is_some_and(|earlier| earlier != address) {
-                    return Err(invalid(key, &format!("has the id {id} twice: write each controller's own node.id")));
-                }
-            }
-            Ok(voters)
-        }
-        (None, Some(local)) => {
-            let host = if is_wildcard(&local.host) { "localhost" } else { &local.host };
-            Ok(BTreeMap::from([(id, host_and_port(host, local.port))]))
-        }
-        (None, None) => Err(invalid(key, "is missing: write 1@host:9093 for each controller")),
-    }
-}
-
-/// Returns whether another controller may be on another host.
-fn is_distributed(id: BrokerId, voters: &BTreeMap<BrokerId, String>) -> bool {
-    let is_loopback = |address: &str| ["localhost:", "127.", "[::1]:"].iter().any(|host| address.starts_with(*host));
-    voters.iter().any(|(voter, address)| *voter != id && !is_loopback(address))
-}
-
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use metadata::config::PropertyOrigin;
+    use std::collections::BTreeMap;
 
     fn node(text: &str) -> Result<NodeConfig, String> {
         let mut properties = Properties::new();
@@ -284,14 +271,14 @@ mod tests {
     #[test]
     fn controller_is_only_voter_when_voters_are_unset() {
         assert_eq!(
-            node(COMBINED).expect("valid").voters,
+            node(COMBINED).expect("valid").quorum.voters,
             BTreeMap::from([(BrokerId(1), "localhost:9093".to_string())])
         );
     }
 
     #[test]
-    fn controller_requires_voters_unless_every_bootstrap_server_is_itself() {
-        for (bind, servers, is_accepted) in [
+    fn controller_is_static_voter_only_if_it_knows_every_bootstrap_server() {
+        for (bind, servers, is_static) in [
             ("", "localhost:9093", true),
             ("", "127.0.0.1:9093,THIS-HOST:9093", true),
             ("localhost", "127.0.0.1:9093", true),
@@ -313,9 +300,33 @@ mod tests {
             ("127.0.0.2", "this-host:9093", false),
         ] {
             let listeners = format!("listeners=PLAINTEXT://:9092,CONTROLLER://{bind}:9093");
-            let failure = node_with(&format!("{listeners} controller.quorum.bootstrap.servers={servers}")).err();
-            assert_eq!(failure.is_none(), is_accepted, "{bind} {servers}: {failure:?}");
-            assert!(failure.is_none_or(|failure| failure.starts_with("controller.quorum.bootstrap.servers has")));
+            let node = node_with(&format!("{listeners} controller.quorum.bootstrap.servers={servers}"));
+            assert_eq!(node.as_ref().is_ok_and(|node| !node.needs_dynamic_quorum()), is_static, "{bind} {servers}");
+            let is_invalid = servers == "localhost" || servers.ends_with("voters=1@b:9093");
+            assert_eq!(node.is_err_and(|it| it.starts_with("controller.quorum.bootstrap.servers has")), is_invalid);
+        }
+    }
+
+    #[test]
+    fn broker_needs_only_bootstrap_servers() {
+        let broker = "process.roles=broker listeners=PLAINTEXT://:9092";
+        let node = node_with(&format!("{broker} controller.quorum.bootstrap.servers=a:9093")).expect("valid");
+        let config = node.broker("cluster").expect("the node is a broker");
+        assert_eq!((config.controllers.len(), config.bootstrap_servers), (0, vec!["a:9093".to_owned()]));
+        assert_eq!(config.listeners[0].advertised_host, "this-host");
+        assert!(node_with(broker).unwrap_err().starts_with("controller.quorum.bootstrap.servers is missing"));
+    }
+
+    #[test]
+    fn controller_advertises_only_host_that_its_configuration_names() {
+        for (overrides, advertised, guessed) in [
+            ("", None, "localhost:9093"),
+            ("controller.quorum.bootstrap.servers=a:9093", None, "this-host:9093"),
+            ("listeners=PLAINTEXT://:1,CONTROLLER://a:2", Some("a:2"), "localhost:2"),
+            ("advertised.listeners=PLAINTEXT://a:1,CONTROLLER://[::1]:2", Some("[::1]:2"), "localhost:2"),
+        ] {
+            let dynamic = node_with(overrides).expect("valid").controller("cluster").expect("a controller").dynamic;
+            assert_eq!((dynamic.advertised_address.as_deref(), &*dynamic.guessed_address), (advertised, guessed));
         }
     }
 
@@ -359,7 +370,7 @@ mod tests {
     }
 
     /// Parses a valid node without `advertised.listeners`, with these space-separated overrides.
-    fn node_with(overrides: &str) -> Result<NodeConfig, String> {
+    pub(crate) fn node_with(overrides: &str) -> Result<NodeConfig, String> {
         let base = COMBINED.replace("advertised.listeners=PLAINTEXT://host.example:9092\n", "");
         node(&format!("{base}\n{}", overrides.replace(' ', "\n")))
     }

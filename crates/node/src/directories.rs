@@ -1,7 +1,7 @@
 //! Formats a node's directories, and checks at startup that they belong to it (`Formatter`, `MetaPropertiesEnsemble`).
 
 use crate::{
-    Node, NodeError,
+    FormatOptions, Node, NodeError,
     bootstrap::{self, METADATA_LOG},
 };
 use protocol::ids::{ClusterUuid, DirectoryId};
@@ -15,30 +15,34 @@ use storage::{
 };
 
 impl Node {
-    /// Checks all directories, then writes `meta.properties` into the unformatted ones and returns them. A new cluster
-    /// starts with the `users`, each given as the value of `--add-scram`.
+    /// Checks all directories, then writes `meta.properties` into the unformatted ones and returns them.
     ///
     /// # Errors
     /// An argument is invalid, or a directory cannot be written, belongs to another cluster or node, or is already
-    /// formatted and `ignore_formatted` is false.
-    pub async fn format(
-        &self,
-        cluster_id: &str,
-        ignore_formatted: bool,
-        users: &[String],
-    ) -> Result<Vec<PathBuf>, NodeError> {
-        let users = users.iter().map(|user| bootstrap::parse_user(user)).collect::<Result<Vec<_>, _>>()?;
+    /// formatted and the options do not ignore that.
+    pub async fn format(&self, cluster_id: &str, options: &FormatOptions) -> Result<Vec<PathBuf>, NodeError> {
+        let users = options.users.iter().map(|user| bootstrap::parse_user(user)).collect::<Result<Vec<_>, _>>()?;
         if cluster_id.trim().is_empty() {
             return Err(NodeError::EmptyClusterId);
         }
-        let unformatted = self.unformatted_directories(cluster_id, ignore_formatted)?;
-        for directory in &unformatted {
+        let unformatted = self.unformatted_directories(cluster_id, options.ignore_formatted)?;
+        let directory_ids: Vec<_> = unformatted.iter().map(|_| DirectoryId(runtime::rand::uuid())).collect();
+        // The options count only for a new metadata directory, so a start script may repeat them after a change.
+        let metadata = unformatted.iter().position(|directory| *directory == self.config.metadata_directory);
+        let format = metadata.map(|at| options.resolve(&self.config, directory_ids[at])).transpose()?;
+        for (directory, mut directory_id) in unformatted.iter().zip(directory_ids) {
             let disk = &self.disks[directory];
             disk.create_root().map_err(|source| NodeError::Io { path: directory.clone(), source })?;
-            if *directory == self.config.metadata_directory && !users.is_empty() {
-                bootstrap::write(disk, &users).await?;
+            if let Some(format) = format.as_ref().filter(|_| *directory == self.config.metadata_directory) {
+                if !users.is_empty() {
+                    bootstrap::write(disk, &users).await?;
+                }
+                if self.config.is_controller() {
+                    bootstrap::write_format(disk, format).await?;
+                    directory_id = format.voters.get(&self.config.id).map_or(directory_id, |own| own.directory_id);
+                }
             }
-            let directory_id = Some(DirectoryId(runtime::rand::uuid()));
+            let directory_id = Some(directory_id);
             let meta = MetaProperties { cluster_id: cluster_id.into(), node_id: self.config.id, directory_id };
             meta.write(disk).await.map_err(|source| NodeError::Directory { directory: directory.clone(), source })?;
         }
@@ -113,7 +117,7 @@ impl Node {
     }
 
     /// Returns the owner of a directory, or `None` if it is unformatted. A directory of Apache Kafka is an error.
-    fn inspect(&self, directory: &Path) -> Result<Option<MetaProperties>, LogError> {
+    pub(crate) fn inspect(&self, directory: &Path) -> Result<Option<MetaProperties>, LogError> {
         MetaProperties::read(&self.disks[directory])
     }
 
@@ -198,7 +202,9 @@ mod tests {
                 let node = node(root.path(), roles);
                 let expected = format!("{}: Apache Kafka wrote {file}, ", directory.display());
                 block_on_real(async {
-                    for error in [node.format(CLUSTER, true, &[]).await.err(), node.start().await.err()] {
+                    for error in
+                        [node.format(CLUSTER, &FormatOptions::unless_formatted()).await.err(), node.start().await.err()]
+                    {
                         let error = error.expect("the node refuses").to_string();
                         assert!(error.starts_with(&expected) && !error.contains('\n'), "{roles:?}: {error}");
                     }
@@ -228,19 +234,19 @@ mod tests {
         write(&root.path().join("data/orders-0/00000000000000000000.log"), "");
         let before = tree(root.path());
         let node = node(root.path(), ROLES[0]);
-        let error = block_on_real(node.format(CLUSTER, true, &[])).unwrap_err();
+        let error = block_on_real(node.format(CLUSTER, &FormatOptions::unless_formatted())).unwrap_err();
         assert!(matches!(&error, NodeError::UnknownLogs { log, .. } if log == "orders-0"), "{error}");
         assert_eq!(tree(root.path()), before);
 
         write(&root.path().join("data").join(broker::METADATA_CHECKPOINT), "");
-        assert_eq!(block_on_real(node.format(CLUSTER, true, &[])).unwrap().len(), 2);
+        assert_eq!(block_on_real(node.format(CLUSTER, &FormatOptions::unless_formatted())).unwrap().len(), 2);
     }
 
     #[test]
     fn node_accepts_own_directory_with_partition_copied_from_kafka() {
         let root = tempfile::tempdir().unwrap();
         let node = node(root.path(), ROLES[0]);
-        block_on_real(node.format(CLUSTER, false, &[])).unwrap();
+        block_on_real(node.format(CLUSTER, &FormatOptions::default())).unwrap();
         for file in ["t-0/partition.metadata", "t-0/00000000000000000000.log", "cleaner-offset-checkpoint"] {
             write(&root.path().join("data").join(file), "");
         }

@@ -17,6 +17,8 @@ pub enum NodeError {
     InvalidConfig { key: String, reason: String },
     #[error("--add-scram {0}: write 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'")]
     InvalidUser(&'static str),
+    #[error("{0}")]
+    InvalidFormatOption(String),
     #[error("the cluster id is empty: `gregor storage random-uuid` prints one")]
     EmptyClusterId,
 
@@ -44,7 +46,7 @@ pub enum NodeError {
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
     #[error("{0} is corrupt: delete it")]
-    CorruptUsers(PathBuf),
+    CorruptBootstrapFile(PathBuf),
 
     #[error(transparent)]
     ControllerStart(#[from] ControllerError),

@@ -13,13 +13,17 @@ mod bootstrap;
 mod config;
 mod directories;
 mod error;
+mod format_options;
 mod running;
 
 pub use config::NodeConfig;
 pub use directories::random_cluster_id;
 pub use error::NodeError;
+pub use format_options::{FormatOptions, InitialControllers};
 pub use running::{NodeRoles, RunningNode};
 
+use controller::ControllerConfig;
+use metadata::record::Record;
 use runtime::disk::Disk;
 use std::{
     collections::BTreeMap,
@@ -59,19 +63,33 @@ impl Node {
     /// A directory is unformatted, belongs to another node or cluster, or is unreadable and indispensable.
     pub fn roles(&self) -> Result<NodeRoles, NodeError> {
         let cluster_id = self.cluster_id()?;
-        // Several nodes may advertise one DNS name, which the configuration of a single node does not show.
-        if self.config.is_standalone() {
-            tracing::warn!("this node is the only controller: to have several, list them in controller.quorum.voters");
-        }
         let metadata_disk = &self.disks[&self.config.metadata_directory];
-        let mut controller = self.config.controller(&cluster_id);
-        if let Some(controller) = &mut controller {
-            controller.bootstrap_records = bootstrap::read(metadata_disk)?;
-        }
+        let controller = self.config.controller(&cluster_id).map(|config| self.with_format(config)).transpose()?;
         let log_disks = self.config.log_directories.iter().map(|directory| self.disks[directory].clone()).collect();
         Ok(NodeRoles {
             controller: controller.map(|config| (config, metadata_disk.clone())),
             broker: self.config.broker(&cluster_id).map(|config| (config, log_disks)),
         })
+    }
+
+    /// Adds what the metadata directory says to a controller's configuration.
+    fn with_format(&self, mut config: ControllerConfig) -> Result<ControllerConfig, NodeError> {
+        let directory = &self.config.metadata_directory;
+        let (disk, meta) = (&self.disks[directory], self.inspect(directory));
+        let meta = meta.map_err(|source| NodeError::Directory { directory: directory.clone(), source })?;
+        config.dynamic.directory_id = meta.and_then(|meta| meta.directory_id).unwrap_or_default();
+        let format = bootstrap::read_format(disk)?;
+        if format.is_dynamic() {
+            config.voters.clear();
+        } else if self.config.is_standalone() {
+            // Several nodes may advertise one DNS name, which the configuration of a single node does not show.
+            tracing::warn!(
+                "this node is the only controller of a static quorum: `gregor quorum upgrade` lets others join"
+            );
+        }
+        config.dynamic.initial_voters = format.voters;
+        let features = format.features.into_iter().map(|(name, level)| Record::FeatureLevel { name, level });
+        config.bootstrap_records = features.chain(bootstrap::read(disk)?).collect();
+        Ok(config)
     }
 }

@@ -31,7 +31,7 @@ pub enum Plane {
     Client,
     /// Other brokers, and the liveness probes of controllers, on the inter-broker listener.
     InterBroker,
-    /// The controller's listener for brokers and other controllers.
+    /// The controller's listener, for brokers, other controllers and admin clients.
     Controller,
 }
 
@@ -99,6 +99,8 @@ const fn api_name(request: &'static str) -> &'static str {
 /// - `forwarded NAME`: that file implements `ForwardedRequest`, and `controller/src/control/operations/NAME.rs` has the
 ///   controller's `Operation`.
 /// - `quorum NAME`: forwarded too, but `controller/src/server/handlers/envelope/NAME.rs` serves it from Raft's state.
+///
+///   On the plane `ADMIN`, a controller also serves these two kinds to admin clients directly (KIP-919).
 /// - `operation NAME`: a broker's own request, whose `Operation` is in `controller/src/control/operations/NAME.rs`.
 /// - `controller NAME`: the method `NAME` of `ControllerApis`, for a request that is not an operation.
 macro_rules! api_table {
@@ -185,11 +187,12 @@ api_table! {
     END_TXN = 26 EndTxnRequest 0..=5 CLIENT, broker end_txn;
     WRITE_TXN_MARKERS = 27 WriteTxnMarkersRequest 1..=1 BROKERS, broker write_txn_markers;
     TXN_OFFSET_COMMIT = 28 TxnOffsetCommitRequest 0..=5 CLIENT, broker txn_offset_commit;
-    DESCRIBE_ACLS = 29 DescribeAclsRequest 1..=3 CLIENT, broker describe_acls;
-    CREATE_ACLS = 30 CreateAclsRequest 1..=3 CLIENT, forwarded create_acls;
-    DELETE_ACLS = 31 DeleteAclsRequest 1..=3 CLIENT, forwarded delete_acls;
-    DESCRIBE_CONFIGS = 32 DescribeConfigsRequest 1..=4 CLIENT (results 32_768), broker describe_configs;
-    ALTER_CONFIGS = 33 AlterConfigsRequest 0..=2 CLIENT, forwarded alter_configs;
+    DESCRIBE_ACLS = 29 DescribeAclsRequest 1..=3 ADMIN, broker describe_acls, controller describe_acls;
+    CREATE_ACLS = 30 CreateAclsRequest 1..=3 ADMIN, forwarded create_acls;
+    DELETE_ACLS = 31 DeleteAclsRequest 1..=3 ADMIN, forwarded delete_acls;
+    DESCRIBE_CONFIGS = 32 DescribeConfigsRequest 1..=4 ADMIN (results 32_768),
+        broker describe_configs, controller describe_configs;
+    ALTER_CONFIGS = 33 AlterConfigsRequest 0..=2 ADMIN, forwarded alter_configs;
     ALTER_REPLICA_LOG_DIRS = 34 AlterReplicaLogDirsRequest 1..=2 CLIENT, broker alter_replica_log_dirs;
     DESCRIBE_LOG_DIRS = 35 DescribeLogDirsRequest 1..=4 CLIENT, broker describe_log_dirs;
     SASL_AUTHENTICATE = 36 SaslAuthenticateRequest 0..=2 EVERYWHERE,
@@ -198,10 +201,10 @@ api_table! {
     DESCRIBE_DELEGATION_TOKEN = 41 DescribeDelegationTokenRequest 1..=3 CLIENT, broker describe_delegation_token;
     DELETE_GROUPS = 42 DeleteGroupsRequest 0..=2 CLIENT, broker delete_groups;
     ELECT_LEADERS = 43 ElectLeadersRequest 0..=2 CLIENT, forwarded elect_leaders;
-    INCREMENTAL_ALTER_CONFIGS = 44 IncrementalAlterConfigsRequest 0..=1 CLIENT, forwarded incremental_alter_configs;
-    ALTER_PARTITION_REASSIGNMENTS = 45 AlterPartitionReassignmentsRequest 0..=1 CLIENT,
+    INCREMENTAL_ALTER_CONFIGS = 44 IncrementalAlterConfigsRequest 0..=1 ADMIN, forwarded incremental_alter_configs;
+    ALTER_PARTITION_REASSIGNMENTS = 45 AlterPartitionReassignmentsRequest 0..=1 ADMIN,
         forwarded alter_partition_reassignments;
-    LIST_PARTITION_REASSIGNMENTS = 46 ListPartitionReassignmentsRequest 0..=0 CLIENT,
+    LIST_PARTITION_REASSIGNMENTS = 46 ListPartitionReassignmentsRequest 0..=0 ADMIN,
         forwarded list_partition_reassignments;
     OFFSET_DELETE = 47 OffsetDeleteRequest 0..=0 CLIENT, broker offset_delete;
     DESCRIBE_CLIENT_QUOTAS = 48 DescribeClientQuotasRequest 0..=1 CLIENT, broker describe_client_quotas;
@@ -210,15 +213,15 @@ api_table! {
         broker describe_user_scram_credentials;
     ALTER_USER_SCRAM_CREDENTIALS = 51 AlterUserScramCredentialsRequest 0..=0 CLIENT,
         forwarded alter_user_scram_credentials;
-    DESCRIBE_QUORUM = 55 DescribeQuorumRequest 0..=2 CLIENT, quorum describe_quorum;
+    DESCRIBE_QUORUM = 55 DescribeQuorumRequest 0..=2 ADMIN, quorum describe_quorum;
     ALTER_PARTITION = 56 AlterPartitionRequest 2..=3 CONTROLLER, operation alter_partition;
-    UPDATE_FEATURES = 57 UpdateFeaturesRequest 0..=2 CLIENT, forwarded update_features;
+    UPDATE_FEATURES = 57 UpdateFeaturesRequest 0..=2 ADMIN, forwarded update_features;
     ENVELOPE = 58 EnvelopeRequest 0..=0 CONTROLLER, controller envelope;
     DESCRIBE_CLUSTER = 60 DescribeClusterRequest 0..=2 ADMIN, broker describe_cluster, controller describe_cluster;
     DESCRIBE_PRODUCERS = 61 DescribeProducersRequest 0..=0 CLIENT, broker describe_producers;
     BROKER_REGISTRATION = 62 BrokerRegistrationRequest 0..=4 CONTROLLER, operation broker_registration;
     BROKER_HEARTBEAT = 63 BrokerHeartbeatRequest 0..=1 CONTROLLER, operation broker_heartbeat;
-    UNREGISTER_BROKER = 64 UnregisterBrokerRequest 0..=0 CLIENT, forwarded unregister_broker;
+    UNREGISTER_BROKER = 64 UnregisterBrokerRequest 0..=0 ADMIN, forwarded unregister_broker;
     DESCRIBE_TRANSACTIONS = 65 DescribeTransactionsRequest 0..=0 CLIENT, broker describe_transactions;
     LIST_TRANSACTIONS = 66 ListTransactionsRequest 0..=2 CLIENT, broker list_transactions;
     ALLOCATE_PRODUCER_IDS = 67 AllocateProducerIdsRequest 0..=0 CONTROLLER, operation allocate_producer_ids;
@@ -227,6 +230,8 @@ api_table! {
     ASSIGN_REPLICAS_TO_DIRS = 73 AssignReplicasToDirsRequest 0..=0 CONTROLLER, operation assign_replicas_to_dirs;
     LIST_CONFIG_RESOURCES = 74 ListConfigResourcesRequest 0..=1 CLIENT, broker list_config_resources;
     DESCRIBE_TOPIC_PARTITIONS = 75 DescribeTopicPartitionsRequest 0..=0 CLIENT, broker describe_topic_partitions;
+    ADD_RAFT_VOTER = 80 AddRaftVoterRequest 0..=0 ADMIN, quorum add_raft_voter;
+    REMOVE_RAFT_VOTER = 81 RemoveRaftVoterRequest 0..=0 ADMIN, quorum remove_raft_voter;
     RAFT = 20000 RaftRequest 0..=1 CONTROLLER, controller raft;
     METADATA_FETCH = 20001 MetadataFetchRequest 0..=0 CONTROLLER, controller metadata_fetch;
     BROKER_PROBE = 20002 BrokerProbeRequest 0..=0 INTER_BROKER, broker broker_probe;

@@ -57,6 +57,8 @@ pub enum RaftMessageType {
     Status = 5,
     /// One part of a message that is too large to send at once. Since version 1.
     Part = 6,
+    /// A controller of a dynamic quorum asks the leader to replicate to it. Since version 1.
+    Join = 7,
 }
 
 impl RaftMessageType {
@@ -70,6 +72,7 @@ impl RaftMessageType {
             4 => Some(Self::TransferLeader),
             5 => Some(Self::Status),
             6 => Some(Self::Part),
+            7 => Some(Self::Join),
             _ => None,
         }
     }

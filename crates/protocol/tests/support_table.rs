@@ -35,7 +35,9 @@ fn page() -> String {
          A test generates this page from `crates/protocol/src/api.rs`. To change it, edit the table there and run `make bless`.\n\n\
          A request with an unlisted key or version closes the connection, as in Kafka. The exception is ApiVersions: an unsupported\n\
          version gets UNSUPPORTED_VERSION (35) in the version 0 format. As in Kafka 4, Produce versions 0 to 2 are advertised but not\n\
-         supported, because librdkafka disables compression if the minimum version is above 0 (KAFKA-18659).\n\n",
+         supported, because librdkafka disables compression if the minimum version is above 0 (KAFKA-18659).\n\n\
+         A [differential test](interop.md#responses-compared-with-kafkas) compares the responses with those of Apache Kafka.\n\
+         [One file](../tests/interop/differential/differences.toml) lists the differences, each with its reason.\n\n",
     );
     let planes = [
         (Plane::Client, "Client listeners"),

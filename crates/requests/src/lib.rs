@@ -1,10 +1,14 @@
 //! What brokers and controllers share between accepting a connection and handling its requests.
 //!
 //! The [`server`] runs the handshake of the listener ([`node_security`]), which yields a principal. Each request
-//! then gets a [`context`], which consults the [`authorizer`] and the [`quotas`].
+//! then gets a [`context`], which consults the [`authorizer`] and the [`quotas`]. Both kinds of node serve
+//! [`describe_acls`] and [`describe_configs`].
 
+pub mod address;
 pub mod authorizer;
 pub mod context;
+pub mod describe_acls;
+pub mod describe_configs;
 pub mod exposition;
 pub mod metrics;
 pub mod node_security;

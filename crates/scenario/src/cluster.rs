@@ -83,6 +83,9 @@ pub struct ClusterSpec {
     pub controllers: i32,
     /// Whether the controllers run on the first brokers, which is the default. Dedicated ones have ids from 101.
     pub combined: bool,
+    /// Whether the quorum is dynamic (KIP-853): the nodes have only bootstrap servers, and the voters can change.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dynamic_quorum: bool,
     /// The racks or zones, assigned round robin to the brokers, to the dedicated controllers and to the clients.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub racks: Vec<String>,
@@ -114,6 +117,7 @@ impl Default for ClusterSpec {
             brokers: 3,
             controllers: CONTROLLERS,
             combined: true,
+            dynamic_quorum: false,
             racks: Vec::new(),
             defaults: Defaults::Gregor,
             config: None,

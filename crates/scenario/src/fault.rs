@@ -261,7 +261,16 @@ pub const ALL: &[FaultSpec] = &[
         "the metadata is backed up; at the end the node restarts with that backup",
     ),
     fault("upgrade", Node, "the node restarts without its gregor.metadata.version.max, as a newer build"),
-    fault("voters-changed", Controller, "all nodes are restarted with this voter removed, or added back"),
+    fault(
+        "voters-changed",
+        Controller,
+        "all nodes of a static quorum are restarted with this voter removed, or added back",
+    ),
+    fault(
+        "remove-voter",
+        Controller,
+        "an operator removes the voter, and at the end adds it back; a static quorum is upgraded first",
+    ),
     fault("restore-quorum", Cluster, "all controllers are backed up; at the end they restart with that backup"),
 ];
 

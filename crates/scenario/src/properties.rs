@@ -85,11 +85,12 @@ impl JsonSchema for PropertyMap {
 }
 
 /// The server properties that follow from the hosts and disks of a run.
-const HOST_KEYS: [&str; 18] = [
+const HOST_KEYS: [&str; 19] = [
     "advertised.listeners",
     "broker.id",
     "broker.rack",
     "controller.listener.names",
+    "controller.quorum.auto.join.enable",
     "controller.quorum.bootstrap.servers",
     "controller.quorum.voters",
     "early.start.listeners",

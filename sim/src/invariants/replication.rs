@@ -27,10 +27,12 @@ mod reassignment_ends_in_sync;
 mod served_metadata_is_committed;
 mod truncation_converges;
 mod unclean_election_is_declared;
+mod voters_change_one_at_a_time;
 
 pub(super) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(metadata_prefixes_agree::MetadataPrefixesAgree::default()),
+        Box::new(voters_change_one_at_a_time::VotersChangeOneAtATime::default()),
         Box::new(epochs_advance::EpochsAdvance::default()),
         Box::new(one_broker_epoch::OneBrokerEpoch::default()),
         Box::new(fenced_broker_is_not_leader::FencedBrokerIsNotLeader::default()),

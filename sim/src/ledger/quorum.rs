@@ -63,9 +63,28 @@ impl Ledger {
     pub(super) fn controller_event(&mut self, node: BrokerId, event: &ControllerEvent) {
         match event {
             ControllerEvent::Applied { offset, record } => self.record(*offset, record),
-            ControllerEvent::Voting => drop(self.catching_up.remove(&node)),
+            // A controller that starts may not know yet that it was removed.
+            ControllerEvent::Voting
+                if self.committed_voters.as_ref().is_none_or(|(_, voters)| voters.contains(&node)) =>
+            {
+                self.catching_up.remove(&node);
+            }
+            ControllerEvent::VotersCommitted { index, voters } => {
+                self.voters_committed(*index, voters.keys().copied().collect())
+            }
             _ => {}
         }
+    }
+
+    fn voters_committed(&mut self, index: u64, voters: BTreeSet<BrokerId>) {
+        if let Some((known, before)) = &self.committed_voters {
+            if index <= *known {
+                return;
+            }
+            self.catching_up.extend(before.difference(&voters));
+            self.catching_up.retain(|id| before.contains(id) || !voters.contains(id));
+        }
+        self.committed_voters = Some((index, voters));
     }
 
     pub(super) fn broker_applied(&mut self, broker: BrokerId, offset: MetadataOffset, record: &Record) {
@@ -77,6 +96,7 @@ impl Ledger {
     }
 
     pub(super) fn quorum_restored(&mut self, offset: MetadataOffset) {
+        self.committed_voters = None;
         let backup = self.images.get(&offset).expect("a backup is newer than the oldest retained image").clone();
         let latest = std::mem::replace(&mut self.image, backup);
         let shape = |image: &Image, name: &str| image.topic_by_name(name).map(|it| (it.id, it.partition_count()));

@@ -97,6 +97,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "voter-replaced-in-place",
+        source: "KIP-853",
+        about: "a controller with a new disk counts as the voter that had its node id",
+        expected: &["voters_change_one_at_a_time"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "mixed-histories",
         source: "KafkaRaftClient.handleFetchRequest, diverging epoch",
         about: "restored controllers send their records to a broker whose metadata has diverged",

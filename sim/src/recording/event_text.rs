@@ -96,9 +96,9 @@ fn log(event: &LogEvent) -> EventText {
 }
 
 fn replica(event: &ReplicaEvent) -> EventText {
-    let kind = event.kind();
-    let text =
-        |tp: Option<&TopicPartition>, notable, what| EventText { event: kind, partition: tp.copied(), what, notable };
+    let text = |partition, notable, what| EventText { event: event.kind(), partition, what, notable };
+    let notable = |tp: &TopicPartition, what| text(Some(*tp), true, what);
+    let detail = |tp: &TopicPartition, what| text(Some(*tp), false, what);
     match event {
         ReplicaEvent::Registered { broker_epoch } => {
             text(None, true, format!("registers with broker epoch {broker_epoch}"))
@@ -110,62 +110,59 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::BecameLeader { partition, leader_epoch, isr, high_watermark, .. } => {
             let isr = list(isr);
             let what = format!("becomes leader in epoch {leader_epoch}: ISR {isr}, high watermark {high_watermark}");
-            text(Some(partition), true, what)
+            notable(partition, what)
         }
         ReplicaEvent::BecameFollower { partition, leader_epoch, leader, log_end_offset, .. } => {
             let leader = leader.map_or("no leader".to_owned(), |leader| leader.to_string());
-            let what = format!("follows {leader} in epoch {leader_epoch}: log end offset {log_end_offset}");
-            text(Some(partition), true, what)
+            notable(partition, format!("follows {leader} in epoch {leader_epoch}: log end offset {log_end_offset}"))
         }
         ReplicaEvent::HighWatermark { partition, high_watermark, .. } => {
-            text(Some(partition), false, format!("has high watermark {high_watermark}"))
+            detail(partition, format!("has high watermark {high_watermark}"))
         }
         ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. } => {
-            text(Some(partition), false, format!("receives a fetch from {follower} at offset {fetch_offset}"))
+            detail(partition, format!("receives a fetch from {follower} at offset {fetch_offset}"))
         }
         ReplicaEvent::IsrProposed { partition, isr, proposed, .. } => {
-            text(Some(partition), true, format!("proposes ISR {} instead of {}", list(proposed), list(isr)))
+            notable(partition, format!("proposes ISR {} instead of {}", list(proposed), list(isr)))
         }
         ReplicaEvent::IsrCommitted { partition, isr, .. } => {
-            text(Some(partition), true, format!("applies committed ISR {}", list(isr)))
+            notable(partition, format!("applies committed ISR {}", list(isr)))
         }
         ReplicaEvent::ProduceDelayed { partition, required, .. } => {
-            text(Some(partition), false, format!("delays a produce until the high watermark is {required}"))
+            detail(partition, format!("delays a produce until the high watermark is {required}"))
         }
         ReplicaEvent::ProduceDelayEnded { partition, required } => {
-            text(Some(partition), false, format!("completes the delayed produce for offset {required}"))
+            detail(partition, format!("completes the delayed produce for offset {required}"))
         }
         ReplicaEvent::Acknowledged { partition, base_offset, last_offset, acks, high_watermark, .. } => {
-            text(Some(partition), false, acknowledged(*base_offset, *last_offset, *acks, *high_watermark))
+            detail(partition, acknowledged(*base_offset, *last_offset, *acks, *high_watermark))
         }
         ReplicaEvent::OutOfRange { partition, offset, .. } => {
-            text(Some(partition), true, format!("rejects offset {offset} as out of range"))
+            notable(partition, format!("rejects offset {offset} as out of range"))
         }
         ReplicaEvent::FollowerServed { partition, from, to, .. } => {
-            text(Some(partition), false, format!("serves offsets {from} to {} as a follower", to.plus(-1)))
+            detail(partition, format!("serves offsets {from} to {} as a follower", to.plus(-1)))
         }
-        ReplicaEvent::ReadCommitted { partition, offsets, last_stable_offset, .. } => text(
-            Some(partition),
-            false,
-            format!("serves offset {} below last stable offset {last_stable_offset}", offsets.start),
-        ),
+        ReplicaEvent::ReadCommitted { partition, offsets, last_stable_offset, .. } => {
+            detail(partition, format!("serves offset {} below last stable offset {last_stable_offset}", offsets.start))
+        }
         ReplicaEvent::Diverged { partition, truncated_to, .. } => {
-            text(Some(partition), true, format!("detects log divergence and truncates to {truncated_to}"))
+            notable(partition, format!("detects log divergence and truncates to {truncated_to}"))
         }
         ReplicaEvent::Quarantined { partition, from } => {
-            text(Some(partition), true, format!("quarantines its records from offset {from}"))
+            notable(partition, format!("quarantines its records from offset {from}"))
         }
-        ReplicaEvent::Directory { partition, action } => text(Some(partition), true, action.kind().replace('-', " ")),
-        ReplicaEvent::CorruptionFound { partition } => text(Some(partition), true, "detects log corruption".into()),
+        ReplicaEvent::Directory { partition, action } => notable(partition, action.kind().replace('-', " ")),
+        ReplicaEvent::CorruptionFound { partition } => notable(partition, "detects log corruption".into()),
         ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. } => {
-            text(Some(partition), true, format!("loads groups up to offset {end} in epoch {leader_epoch}"))
+            notable(partition, format!("loads groups up to offset {end} in epoch {leader_epoch}"))
         }
         ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. } => {
-            text(Some(partition), false, groups_written(records, *base_offset, *leader_epoch))
+            detail(partition, groups_written(records, *base_offset, *leader_epoch))
         }
-        ReplicaEvent::GroupOffsets { partition, action, .. } => text(Some(partition), false, group_offsets(action)),
-        ReplicaEvent::CorruptBatch { partition } => text(Some(partition), true, "fetches a corrupt batch".into()),
-        ReplicaEvent::Stopped { partition } => text(Some(partition), true, "stops".into()),
+        ReplicaEvent::GroupOffsets { partition, action, .. } => detail(partition, group_offsets(action)),
+        ReplicaEvent::CorruptBatch { partition } => notable(partition, "fetches a corrupt batch".into()),
+        ReplicaEvent::Stopped { partition } => notable(partition, "stops".into()),
     }
 }
 
@@ -188,6 +185,10 @@ fn controller(event: &ControllerEvent) -> EventText {
     let text = |notable, what| EventText { event: event.kind(), partition: None, what, notable };
     match event {
         ControllerEvent::Voting => text(false, "votes in the quorum".into()),
+        ControllerEvent::VotersCommitted { voters, .. } => {
+            let voters: Vec<String> = voters.keys().map(ToString::to_string).collect();
+            text(false, format!("commits the voters {}", voters.join(",")))
+        }
         ControllerEvent::Activated { term } => text(true, format!("becomes the active controller in term {term}")),
         ControllerEvent::Resigned { term } => text(true, format!("resigns as active controller of term {term}")),
         ControllerEvent::Applied { offset, .. } => text(false, format!("commits metadata record {offset}")),

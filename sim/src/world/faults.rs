@@ -178,6 +178,7 @@ pub fn all() -> &'static [FaultKind] {
         directory_away::LEFT_OUT,
         disk_hang::DIRECTORY,
         disk_hang::DISKS,
+        quorum::REMOVE_VOTER,
     ]
 }
 

@@ -71,6 +71,8 @@ const TABLE: &[(&str, FileKind)] = &[
     ("*.deleted", UNUSED),
     ("*.tmp", UNUSED),
     ("*.swap", Spared("the next start renames the file, which is then one of the other kinds")),
+    ("controller-addresses", Spared("a broker also asks its bootstrap servers, and skips what it cannot read")),
+    ("bootstrap.properties", Spared("it matters only to a controller with an empty log, which others vouch for")),
     ("reserved-space", Spared("nothing reads the file")),
 ];
 

@@ -76,6 +76,6 @@ impl SimCluster {
     fn has_quorum_without(&self, id: i32) -> bool {
         let controllers = self.voters();
         let left = controllers.iter().filter(|other| **other != id && !self.is_lost(**other)).count();
-        left > controllers.len() / 2 && self.voter_catching_up().is_none()
+        left > controllers.len() / 2 && self.has_all_voters()
     }
 }

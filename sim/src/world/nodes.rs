@@ -11,7 +11,7 @@ use std::net::IpAddr;
 /// The port of a broker's listener for clients.
 pub const CLIENT_PORT: u16 = 9092;
 const INTER_BROKER_PORT: u16 = 9091;
-const CONTROLLER_PORT: u16 = 9093;
+pub(super) const CONTROLLER_PORT: u16 = 9093;
 /// The name of a secured cluster's listener for clients.
 const SECURED_LISTENER: &str = "CLIENTS";
 
@@ -19,6 +19,8 @@ const SECURED_LISTENER: &str = "CLIENTS";
 pub struct NodeSetup {
     /// The ids of all controllers.
     pub voters: Vec<i32>,
+    /// Whether the controller makes itself a voter of a dynamic quorum.
+    pub auto_join: bool,
     /// The directory of the metadata log, which only a voter uses.
     pub metadata_directory: String,
     /// The log directories, which only a broker uses.
@@ -92,8 +94,13 @@ pub fn node_config(
         listeners.push(format!("CONTROLLER://{host}:{CONTROLLER_PORT}"));
         set("metadata.log.dir", &setup.metadata_directory)?;
     }
-    let voters = setup.voters.iter().map(|id| format!("{id}@{}:{CONTROLLER_PORT}", node_address(*id)));
-    set("controller.quorum.voters", &voters.collect::<Vec<_>>().join(","))?;
+    let addresses = setup.voters.iter().map(|id| (id, format!("{}:{CONTROLLER_PORT}", node_address(*id))));
+    if cluster.dynamic_quorum {
+        set("controller.quorum.bootstrap.servers", &addresses.map(|(_, it)| it).collect::<Vec<_>>().join(","))?;
+    } else {
+        set("controller.quorum.voters", &addresses.map(|(id, it)| format!("{id}@{it}")).collect::<Vec<_>>().join(","))?;
+    }
+    set("controller.quorum.auto.join.enable", &setup.auto_join.to_string())?;
     set("node.id", &id.to_string())?;
     set("process.roles", &roles.join(","))?;
     set("listeners", &listeners.join(","))?;
@@ -109,6 +116,7 @@ pub fn node_config(
 pub fn check(cluster: &ClusterSpec) -> Result<(), String> {
     let setup = NodeSetup {
         voters: cluster.initial_voters(),
+        auto_join: false,
         metadata_directory: "metadata".into(),
         log_directories: vec!["logs".into()],
     };

@@ -27,9 +27,14 @@ impl SimCluster {
         self.shared.borrow().checker.ledger.catching_up.first().map(|id| id.0)
     }
 
+    /// Returns whether every controller votes, and none is about to be removed.
+    pub(super) fn has_all_voters(&self) -> bool {
+        self.voter_catching_up().is_none() && !self.dynamic_quorum.has_removed_voter()
+    }
+
     /// Returns whether the quorum can tolerate another change. A voter may need all other voters in order to catch up.
     fn is_quorum_healthy(&self) -> bool {
-        self.lost.is_empty() && self.voter_catching_up().is_none()
+        self.lost.is_empty() && self.has_all_voters()
     }
 
     /// Returns a copy of a controller's metadata disk.
@@ -54,7 +59,9 @@ impl SimCluster {
     /// Checks that a controller may lose its metadata log or, with `is_partial`, the end of it.
     pub(super) fn check_metadata_loss(&self, id: i32, is_partial: bool) -> Result<(), &'static str> {
         let voters = self.voters();
-        if !voters.contains(&id) || voters.len() == 1 || !self.is_quorum_healthy() {
+        // An upgraded quorum must remove the old voter, which takes a majority without it.
+        let voters_min = if self.has_dynamic_quorum() && !self.cluster.dynamic_quorum { 3 } else { 2 };
+        if !voters.contains(&id) || voters.len() < voters_min || !self.is_quorum_healthy() {
             return Err("the other voters must keep all metadata");
         }
         // A controller cannot detect that its disk is an older copy, so it votes immediately.
@@ -66,6 +73,9 @@ impl SimCluster {
     }
 
     pub(super) fn replace_metadata_disk(&mut self, id: i32, copy: Option<SimDisk>) {
+        if copy.is_none() {
+            self.choose_directory_id(id);
+        }
         let host = self.hosts.get_mut(&id).expect("the controller exists");
         host.replacements += 1;
         host.io_errors += host.metadata_disk.injected_errors();
@@ -90,10 +100,13 @@ impl SimCluster {
         observe::emit(|| ClusterEvent::QuorumRestored { offset: backup.offset });
     }
 
-    /// Returns whether a node can be removed from the quorum or, if it was removed, added back.
+    /// Returns whether a node can be removed from a static quorum or, if it was removed, added back.
     pub fn may_change_voter(&self, id: i32) -> bool {
         let is_controller = self.hosts.get(&id).is_some_and(|host| host.is_controller);
-        is_controller && (self.removed_voters.contains(&id) || self.voters().len() > 1) && self.is_quorum_healthy()
+        !self.has_dynamic_quorum()
+            && is_controller
+            && (self.removed_voters.contains(&id) || self.voters().len() > 1)
+            && self.is_quorum_healthy()
     }
 
     /// Removes a controller from `controller.quorum.voters` on all nodes, or adds it back. All nodes must be stopped.

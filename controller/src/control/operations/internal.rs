@@ -3,7 +3,7 @@
 use super::Operation;
 use crate::control::{ControllerState, MetadataDraft, alter_configs, brokers, features, partitions};
 use metadata::{
-    image::{METADATA_VERSION, supported_metadata_versions},
+    image::{KRAFT_VERSION, METADATA_VERSION, supported_metadata_versions},
     record::Record,
 };
 use protocol::{
@@ -12,8 +12,8 @@ use protocol::{
     transaction::TRANSACTION_VERSION,
 };
 
-/// The first proposal of a newly active controller. In a new cluster it finalizes `metadata.version` and
-/// `transaction.version`, and creates the cluster secret and the first users. It also records the term, and updates an
+/// The first proposal of a newly active controller. In a new cluster it finalizes the features, with the levels
+/// of `storage format` or their defaults, and creates the cluster secret and the first users. It also records the term, and updates an
 /// existing cluster whose static configuration changed with this controller's start. It writes no records if the
 /// metadata is up to date.
 #[derive(Clone, Debug)]
@@ -25,18 +25,27 @@ impl Operation for Bootstrap {
 
     fn decide(&self, control: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) {
         let is_new_cluster = draft.image().features.is_empty();
+        let formatted = |feature: &str| {
+            control.bootstrap_records.iter().find_map(|record| match record {
+                Record::FeatureLevel { name, level } if name == feature => Some(*level),
+                _ => None,
+            })
+        };
         if is_new_cluster {
-            let level = supported_metadata_versions(draft.properties()).max;
+            let highest = supported_metadata_versions(draft.properties()).max;
+            let level = formatted(METADATA_VERSION).map_or(highest, |level| level.min(highest));
             draft.push(Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level });
         }
         features::record_term(draft, control.term_id);
-        let initial = i16::try_from(draft.properties().int("gregor.transaction.version.initial"));
-        if is_new_cluster && let Ok(level @ 1..) = initial {
-            draft.push(Record::FeatureLevel { name: TRANSACTION_VERSION.to_owned(), level });
+        let initial = i16::try_from(draft.properties().int("gregor.transaction.version.initial")).ok();
+        for (name, default) in [(TRANSACTION_VERSION, initial), (KRAFT_VERSION, None)] {
+            if is_new_cluster && let Some(level @ 1..) = formatted(name).or(default) {
+                draft.push(Record::FeatureLevel { name: name.to_owned(), level });
+            }
         }
         features::record_secret(draft, control.secret);
         for record in &control.bootstrap_records {
-            if is_new_cluster && draft.allows(record) {
+            if is_new_cluster && !matches!(record, Record::FeatureLevel { .. }) && draft.allows(record) {
                 draft.push(record.clone());
             }
         }

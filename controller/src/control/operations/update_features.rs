@@ -10,6 +10,15 @@ use protocol::{
 };
 use std::collections::BTreeMap;
 
+/// What a controller supports of the features that concern it.
+#[derive(Clone, Copy, Debug)]
+pub struct ControllerFeatures {
+    /// Its levels of `metadata.version`.
+    pub metadata_versions: FeatureRange,
+    /// Whether it supports level 1 of `kraft.version`.
+    pub has_dynamic_quorum: bool,
+}
+
 /// An UpdateFeatures request and the other inputs of its decision.
 #[derive(Clone, Debug)]
 pub struct UpdateFeatures {
@@ -17,8 +26,8 @@ pub struct UpdateFeatures {
     pub request: UpdateFeaturesRequest,
     /// The request version. Before version 2 the response has a result for each feature.
     pub version: i16,
-    /// The levels of `metadata.version` that the other controllers support; `None` for one that did not respond.
-    pub controllers: BTreeMap<BrokerId, Option<FeatureRange>>,
+    /// The features that the other controllers support; `None` for one that did not respond.
+    pub controllers: BTreeMap<BrokerId, Option<ControllerFeatures>>,
 }
 
 #[instrumentation::mutate]

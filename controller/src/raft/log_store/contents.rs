@@ -6,7 +6,8 @@
 //! own stores do not.
 
 use crate::raft::admission::VoterSet;
-use crate::raft::types::{self, LogEntry, LogId, Vote};
+use crate::raft::codec::HasMemberships;
+use crate::raft::types::{self, LogEntry, LogId, Membership, Vote};
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -40,6 +41,19 @@ pub enum LogFrame {
     Purged(LogId),
     /// The entries up to and including this one are committed.
     Committed(Option<LogId>),
+}
+
+#[instrumentation::mutate]
+impl HasMemberships for LogFrame {
+    fn memberships(&self) -> Vec<&Membership> {
+        if let Self::Entry(entry) = self { entry.memberships() } else { Vec::new() }
+    }
+
+    fn edit_memberships(&mut self, edit: &mut dyn FnMut(&mut Membership)) {
+        if let Self::Entry(entry) = self {
+            entry.edit_memberships(edit);
+        }
+    }
 }
 
 /// The cluster and node that own a log. The owner never changes.
@@ -152,13 +166,16 @@ impl LogContents {
         self.entries.back().map(|entry| entry.log_id).or(self.base)
     }
 
-    /// Replaces the voter set in entry 0, the only membership entry, and returns the previous set. Returns `None` if
-    /// the log does not hold that entry.
-    pub fn replace_voters(&mut self, voters: &VoterSet) -> Option<VoterSet> {
-        let openraft::EntryPayload::Membership(membership) = &mut self.entries.front_mut()?.payload else {
-            return None;
-        };
-        Some(types::replace_voters(membership, voters))
+    /// Returns the memberships in the log, oldest first.
+    pub fn memberships(&self) -> Vec<Membership> {
+        self.entries.iter().flat_map(LogEntry::memberships).cloned().collect()
+    }
+
+    /// Replaces the voter set in entry 0, which is the only membership entry of a static quorum.
+    pub fn replace_voters(&mut self, voters: &VoterSet) {
+        if let Some(first) = self.entries.front_mut() {
+            first.edit_memberships(&mut |membership| types::replace_voters(membership, voters));
+        }
     }
 
     /// Returns whether a different entry is committed at the index of `id`.

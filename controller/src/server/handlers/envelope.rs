@@ -3,23 +3,29 @@
 //!
 //! `request_data` is the client's unmodified request, including its header. `response_data` is the response, including
 //! its header, in the client's API version and with the client's correlation id. Neither has a length prefix.
+//!
+//! An admin client may also send such a request to the controller itself, without an envelope (KIP-919).
 
+mod add_raft_voter;
 mod describe_quorum;
+mod remove_raft_voter;
 
 use super::ControllerApis;
-use crate::control::operations::{IntoOperation, Operation, OperationInputs};
-use bytes::Bytes;
+use crate::{
+    control::operations::{IntoOperation, Operation, OperationInputs},
+    raft::ReplicaKey,
+};
 use protocol::{
     api::Plane,
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, RequestHead, decode_body, encode_response, parse_request_head},
-    ids::TopicId,
+    ids::{BrokerId, DirectoryId, TopicId},
     internal::{denies_super_user, open_envelope, with_envelope_offset, with_envelope_throttle_time},
-    messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion},
+    messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion, Request},
 };
 use requests::{
     authorizer::{AclOperation, Principal, Resource},
-    context::{ConnectionInfo, RequestContext},
+    context::{ConnectionInfo, RequestContext, ResponseAction},
 };
 use runtime::{mutated, rand, time};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
@@ -35,7 +41,10 @@ pub(super) async fn handle(
     let result = async {
         context.authorize(AclOperation::ClusterAction, Resource::Cluster)?;
         let forwarded = ForwardedRequest::open(handlers, context, request)?;
-        Ok::<_, ErrorCode>((forwarded.dispatch().await?, forwarded.context.throttle_time_ms()))
+        let ResponseAction::Send { head, .. } = forwarded.dispatch().await? else {
+            return Err(ErrorCode::UnknownServerError);
+        };
+        Ok::<_, ErrorCode>((head.slice(LENGTH_BYTES..), forwarded.context.throttle_time_ms()))
     };
     match result.await {
         Ok((response, throttle_time_ms)) => {
@@ -46,35 +55,77 @@ pub(super) async fn handle(
     }
 }
 
+/// Handles a request that an admin client sends to the controller itself. A standby returns `NOT_CONTROLLER`.
+pub(super) async fn handle_direct(
+    apis: Arc<ControllerApis>,
+    context: RequestContext,
+    head: RequestHead,
+) -> ResponseAction {
+    // The controller may have become active since the request arrived, so the ACLs are read again.
+    let (is_active, security) = (apis.controller.is_active(), apis.raft.applied().security());
+    let may_authorize = is_active || !context.connection.authorizer.restricts(&context.connection.principal);
+    let context = RequestContext { security, ..context };
+    let request = ForwardedRequest { handlers: &apis, context, head, is_direct: true, may_authorize };
+    request.dispatch().await.unwrap_or(ResponseAction::Close("the request cannot be decoded"))
+}
+
+/// A request that concerns Raft's state instead of the metadata.
+trait QuorumRequest: Request {
+    /// Authorizes and serves the request.
+    ///
+    /// # Errors
+    /// `NOT_CONTROLLER` unless this controller leads.
+    async fn handle(&self, apis: &ControllerApis, context: &RequestContext) -> Result<Self::Response, ErrorCode>;
+
+    /// Returns the response for a request that failed as a whole.
+    fn error_response(code: ErrorCode) -> Self::Response;
+}
+
+/// The error code and the message of a voter change that failed.
+type VoterChangeFailure = (ErrorCode, String);
+
+/// Authorizes a voter change, and returns the voter that it names (`KafkaRaftClient.handleAddVoterRequest`).
+fn check_voter_change(
+    apis: &ControllerApis,
+    context: &RequestContext,
+    cluster_id: Option<&str>,
+    (id, directory_id): (i32, uuid::Uuid),
+) -> Result<ReplicaKey, VoterChangeFailure> {
+    let allowed = context.authorize(AclOperation::Alter, Resource::Cluster);
+    let allowed = allowed.and_then(|()| cluster_id.map_or(Ok(()), |id| apis.check_cluster_id(id)));
+    allowed.map_err(|code| (code, code.message().to_owned()))?;
+    match (BrokerId::from_wire(id), DirectoryId(directory_id)) {
+        (Some(id), directory_id) if directory_id.is_assigned() => Ok(ReplicaKey { id, directory_id }),
+        _ => Err((ErrorCode::InvalidRequest, "The request didn't include a valid voter".to_owned())),
+    }
+}
+
 fn invalid(error: protocol::frame::FrameError) -> ErrorCode {
     tracing::warn!(%error, "cannot decode forwarded request");
     ErrorCode::InvalidRequest
 }
 
-fn wrap<T: Encodable + HeaderVersion>(head: &RequestHead, response: &T) -> Result<Bytes, ErrorCode> {
-    let frame = encode_response(head.correlation_id, head.api_version, response).map_err(|error| {
-        tracing::error!(api = head.api.name, version = head.api_version, %error, "failed to encode response");
-        ErrorCode::UnknownServerError
-    })?;
-    Ok(frame.freeze().slice(LENGTH_BYTES..))
-}
-
-/// A client's request inside an envelope. Its methods return the encoded response, or the error for the envelope.
+/// A client's request, inside an envelope or on its own. Its methods return the encoded response, or the error for the envelope.
 struct ForwardedRequest<'a> {
     handlers: &'a ControllerApis,
     context: RequestContext,
     head: RequestHead,
+    /// Whether the client sent it to the controller itself.
+    is_direct: bool,
+    /// False on a standby, if the ACLs apply to the client. It may lack the latest ones, and a client does not retry a
+    /// denial.
+    may_authorize: bool,
 }
 
 /// Declares the dispatch of the forwarded APIs in the table of `protocol::api`.
 macro_rules! dispatch {
     ([$($operation:ident: $request:ty,)*] [$($module:ident: $quorum:ty,)*]) => {
         impl ForwardedRequest<'_> {
-            async fn dispatch(&self) -> Result<Bytes, ErrorCode> {
+            async fn dispatch(&self) -> Result<ResponseAction, ErrorCode> {
                 use protocol::messages::*;
                 match self.head.api_key.0 {
                     $(<$request as Request>::KEY => self.submit::<$request>().await,)*
-                    $(<$quorum as Request>::KEY => $module::handle(self.handlers, &self.context, &self.head),)*
+                    $(<$quorum as Request>::KEY => Box::pin(self.ask_quorum::<$quorum>()).await,)*
                     other => {
                         tracing::warn!(api = other, "forwarded request rejected: not a controller API");
                         Err(ErrorCode::InvalidRequest)
@@ -116,25 +167,52 @@ impl<'a> ForwardedRequest<'a> {
             (false, false) => authorizer.clone(),
         };
         let client = mutated!("envelope-loses-principal", client, None).unwrap_or_else(|| principal.clone());
-        // A standby may lack the latest ACLs, and a client does not retry a denial.
-        if authorizer.restricts(&client) && !is_active {
-            return Err(ErrorCode::NotController);
-        }
+        let may_authorize = is_active || !authorizer.restricts(&client);
         let client = ConnectionInfo::new(listener.clone(), *plane, peer, client, authorizer, handlers.metrics.clone());
         let context = RequestContext::new(client.into(), &head, client_id.map(Arc::from), sender.deadline, security);
-        Ok(Self { handlers, context: RequestContext { quotas, ..context }, head })
+        Ok(Self { handlers, context: RequestContext { quotas, ..context }, head, is_direct: false, may_authorize })
     }
 
-    async fn submit<R: IntoOperation>(&self) -> Result<Bytes, ErrorCode> {
+    fn respond<T: Encodable + HeaderVersion>(&self, response: &T) -> Result<ResponseAction, ErrorCode> {
+        if self.is_direct {
+            return Ok(self.context.respond(response));
+        }
+        let RequestHead { api, api_version, correlation_id, .. } = self.head;
+        let frame = encode_response(correlation_id, api_version, response).map_err(|error| {
+            tracing::error!(api = api.name, version = api_version, %error, "failed to encode response");
+            ErrorCode::UnknownServerError
+        })?;
+        Ok(ResponseAction::Send { head: frame.freeze(), body: Vec::new() })
+    }
+
+    /// Sends `response`, which has `NOT_CONTROLLER`, to a client. A broker gets the error on the envelope.
+    fn redirect<T: Encodable + HeaderVersion>(&self, response: &T) -> Result<ResponseAction, ErrorCode> {
+        if self.is_direct { self.respond(response) } else { Err(ErrorCode::NotController) }
+    }
+
+    async fn ask_quorum<R: QuorumRequest>(&self) -> Result<ResponseAction, ErrorCode> {
+        let request: R = decode_body(&self.head).map_err(invalid)?;
+        if self.may_authorize
+            && let Ok(response) = request.handle(self.handlers, &self.context).await
+        {
+            return self.respond(&response);
+        }
+        self.redirect(&R::error_response(ErrorCode::NotController))
+    }
+
+    async fn submit<R: IntoOperation>(&self) -> Result<ResponseAction, ErrorCode> {
         let request: R = decode_body(&self.head).map_err(invalid)?;
         // A denied request must not make this controller connect to the others.
-        let is_queried =
-            R::NEEDS_CONTROLLERS && self.context.is_authorized(R::Operation::CLUSTER_OPERATION, Resource::Cluster);
-        let controllers =
-            if is_queried { self.handlers.raft.metadata_versions_of_peers().await } else { BTreeMap::new() };
+        let is_queried = R::NEEDS_CONTROLLERS
+            && self.may_authorize
+            && self.context.is_authorized(R::Operation::CLUSTER_OPERATION, Resource::Cluster);
+        let controllers = if is_queried { self.handlers.raft.features_of_peers().await } else { BTreeMap::new() };
         let version = self.head.api_version;
         let inputs = OperationInputs { version, random_seed: rand::next, random_topic_id, controllers };
         let mut operation = request.into_operation(inputs);
+        if !self.may_authorize {
+            return self.redirect(&operation.error_response(ErrorCode::NotController));
+        }
         let image = self.handlers.raft.applied().image();
         let (properties, has_quotas) = (&self.handlers.properties, self.context.quotas.is_some());
         let authorized = operation.authorize(&self.context, &image);
@@ -152,12 +230,12 @@ impl<'a> ForwardedRequest<'a> {
         if has_quotas {
             self.context.refund_mutations(operation.refund(&response, &image, properties));
         }
-        if is_standby {
-            return Err(ErrorCode::NotController);
-        }
         removed.into_iter().flatten().for_each(|removed| R::Operation::append(&mut response, removed));
+        if is_standby {
+            return self.redirect(&response);
+        }
         R::Operation::redact(&mut response, &self.context);
-        wrap(&self.head, &(R::Operation::WITH_THROTTLE_TIME)(response, self.context.throttle_time_ms()))
+        self.respond(&(R::Operation::WITH_THROTTLE_TIME)(response, self.context.throttle_time_ms()))
     }
 
     /// Runs an operation on the event loop, and fails it with `REQUEST_TIMED_OUT` after the client's timeout.

@@ -1,9 +1,9 @@
 //! Read-only requests, served from the committed metadata that this node has applied.
 
 use super::ControllerApis;
-use metadata::image::supported_features;
+use metadata::image::reported_features;
 use protocol::{
-    api::{self, FinalizedFeatures, Plane},
+    api::{self, Plane},
     error_code::ErrorCode,
     ids::{BrokerId, MetadataOffset},
     internal::{MetadataFetchRequest, MetadataFetchResponse, MetadataPosition},
@@ -31,14 +31,11 @@ pub fn api_versions(handlers: &ControllerApis, version: i16, request: &ApiVersio
     if let Err(code) = api::validate_client_software(version, request) {
         return ApiVersionsResponse::default().with_error_code(code.code());
     }
-    let image = handlers.raft.applied().image();
-    let levels = image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect();
-    let finalized = FinalizedFeatures { epoch: image.offset().0 - 1, levels };
-    let supported = supported_features(handlers.quorum.metadata_versions);
+    let (finalized, supported) = reported_features(&handlers.raft.applied().image(), handlers.quorum.metadata_versions);
     api::api_versions_response(version, Plane::Controller, &finalized, &supported)
 }
 
-/// Handles DescribeCluster (60) on any controller: returns the controllers and the active one. Fails with
+/// Handles DescribeCluster (60) on any controller: returns the voters and the active controller. Fails with
 /// `MISMATCHED_ENDPOINT_TYPE` for the broker endpoint type and `UNSUPPORTED_ENDPOINT_TYPE` for an unknown one
 /// (`AuthHelper.computeDescribeClusterResponse`).
 pub(super) fn describe_cluster(
@@ -66,13 +63,16 @@ pub(super) fn describe_cluster(
         }
         _ => return reject(ErrorCode::UnsupportedEndpointType, "Unsupported endpoint type"),
     }
-    let controllers = handlers.quorum.voters.iter().filter_map(|(id, address)| {
-        let (host, port) = address.rsplit_once(':')?;
+    let members = handlers.raft.members();
+    let leader = handlers.raft.leadership().current().leader.unwrap_or(BrokerId::NONE);
+    // A leader that has removed itself is listed until it has handed over.
+    let listed = members.nodes.iter().filter(|(id, member)| member.is_voter || **id == leader);
+    let controllers = listed.filter_map(|(id, member)| {
+        let (host, port) = member.address.rsplit_once(':')?;
         let host = StrBytes::from_string(host.trim_matches(['[', ']']).to_owned());
         let controller = DescribeClusterBroker::default().with_broker_id((*id).into()).with_host(host);
         Some(controller.with_port(port.parse().ok()?))
     });
-    let leader = handlers.raft.leadership().current().leader.unwrap_or(BrokerId::NONE);
     response
         .with_endpoint_type(CONTROLLERS)
         .with_cluster_id(StrBytes::from_string(handlers.quorum.cluster_id.clone()))

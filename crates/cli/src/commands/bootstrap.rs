@@ -185,7 +185,7 @@ fn parse_servers(text: &str, origin: AddressOrigin) -> Result<Vec<String>, CliEr
     parse_addresses(text).map_err(|reason| CliError::usage(format!("{reason}{}", origin.remark())))
 }
 
-fn client_options(servers: Vec<String>, file: Option<&Path>) -> Result<ClusterOptions, CliError> {
+pub(super) fn client_options(servers: Vec<String>, file: Option<&Path>) -> Result<ClusterOptions, CliError> {
     let properties = client_config::read(file, &[])?;
     let unused = properties.iter().filter(|(key, _)| !client_config::is_connection_key(key));
     unused.for_each(|(key, _)| client_config::warn_without_effect(key));

@@ -31,7 +31,8 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
     block_on_real(async {
         let existing = MetaProperties::read(&Disk::real(Path::new(&data))?)?;
         let cluster_id = existing.map_or_else(random_cluster_id, |meta| meta.cluster_id);
-        node.format(&cluster_id, true, &security.scram_users()?).await?;
+        let options = node::FormatOptions { users: security.scram_users()?, ..node::FormatOptions::unless_formatted() };
+        node.format(&cluster_id, &options).await?;
         println!("gregor {}   DEVELOPMENT MODE: single node, localhost only", env!("CARGO_PKG_VERSION"));
         println!("  kafka    localhost:9092      http  http://localhost:9644");
         let (_trigger, stop) = runtime::sync::shutdown();

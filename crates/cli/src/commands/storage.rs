@@ -5,7 +5,7 @@ use crate::{
     output::{self, CliError, OutputFormat},
 };
 use clap::Subcommand;
-use node::{Node, random_cluster_id};
+use node::{FormatOptions, InitialControllers, Node, random_cluster_id};
 use runtime::{disk::Disk, task::block_on_real};
 use std::{
     path::{Path, PathBuf},
@@ -28,20 +28,7 @@ enum Command {
     /// Print a new random cluster ID
     RandomUuid,
     /// Format a node's log directories by writing meta.properties into each
-    Format {
-        /// Cluster ID
-        #[arg(long, short = 't', value_name = "ID")]
-        cluster_id: String,
-        /// Path to the node's properties file
-        #[arg(long, short, value_name = "FILE")]
-        config: PathBuf,
-        /// Skip the directories that are already formatted
-        #[arg(long, short = 'g')]
-        ignore_formatted: bool,
-        /// A user for a new cluster, as 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'; give it to every controller
-        #[arg(long, short = 'S', value_name = "USER")]
-        add_scram: Vec<String>,
-    },
+    Format(FormatArgs),
     /// Show a node's log directories and the cluster that each is formatted for
     Info {
         /// Path to the node's properties file
@@ -51,6 +38,59 @@ enum Command {
         #[arg(long, short, value_enum, default_value = "table")]
         output: OutputFormat,
     },
+}
+
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  gregor storage format -t $CLUSTER_ID -c broker.properties\n  gregor storage format -t $CLUSTER_ID -c controller-1.properties --standalone\n  gregor storage format -t $CLUSTER_ID -c controller-2.properties --no-initial-controllers"
+)]
+struct FormatArgs {
+    /// Cluster ID
+    #[arg(long, short = 't', value_name = "ID", allow_hyphen_values = true)]
+    cluster_id: String,
+    /// Path to the node's properties file
+    #[arg(long, short, value_name = "FILE")]
+    config: PathBuf,
+    /// Skip the directories that are already formatted
+    #[arg(long, short = 'g')]
+    ignore_formatted: bool,
+    /// A user for a new cluster, as 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'; give it to every controller
+    #[arg(long, short = 'S', value_name = "USER")]
+    add_scram: Vec<String>,
+    /// Found a dynamic quorum with this controller as its only voter
+    #[arg(long, short, group = "quorum")]
+    standalone: bool,
+    /// Found a dynamic quorum with these voters; give each of them the same list
+    #[arg(long, short = 'I', value_name = "ID@HOST:PORT:DIRECTORY_ID,..", group = "quorum")]
+    initial_controllers: Option<String>,
+    /// Join a dynamic quorum that other controllers found
+    #[arg(long, short = 'N', group = "quorum")]
+    no_initial_controllers: bool,
+    /// Start a new cluster with the transaction.version of this Kafka release, such as 3.9
+    #[arg(long, short, value_name = "VERSION")]
+    release_version: Option<String>,
+    /// Start a new cluster with this level of a feature, such as transaction.version=1
+    #[arg(long, short, value_name = "NAME=LEVEL")]
+    feature: Vec<String>,
+}
+
+impl FormatArgs {
+    fn run(self) -> Result<(), CliError> {
+        let node = node_process::configure(&super::server::load(Some(&self.config), &[])?)?;
+        let options = FormatOptions {
+            ignore_formatted: self.ignore_formatted,
+            users: self.add_scram,
+            initial_controllers: (self.initial_controllers.map(InitialControllers::Listed))
+                .or(self.standalone.then_some(InitialControllers::Standalone))
+                .or(self.no_initial_controllers.then_some(InitialControllers::Joining)),
+            release_version: self.release_version,
+            features: self.feature,
+        };
+        for directory in block_on_real(node.format(&self.cluster_id, &options)).map_err(format_error)? {
+            println!("formatted {} for cluster {}", directory.display(), self.cluster_id);
+        }
+        Ok(())
+    }
 }
 
 /// Returns a node's log directories, each with its `meta.properties` if it is formatted.
@@ -88,14 +128,7 @@ impl StorageArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         match self.command {
             Command::RandomUuid => println!("{}", random_cluster_id()),
-            Command::Format { cluster_id, config, ignore_formatted, add_scram } => {
-                let node = node_process::configure(&super::server::load(Some(&config), &[])?)?;
-                for directory in
-                    block_on_real(node.format(&cluster_id, ignore_formatted, &add_scram)).map_err(format_error)?
-                {
-                    println!("formatted {} for cluster {cluster_id}", directory.display());
-                }
-            }
+            Command::Format(arguments) => arguments.run()?,
             Command::Info { config, output } => return Ok(ExitCode::from(u8::from(!info(&config, output)?))),
         }
         Ok(ExitCode::SUCCESS)

@@ -3,7 +3,8 @@
 //! Resources and ACLs are printed in sorted order, where Kafka's order is that of a hash table.
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, action, broker_message, check_invalid_args,
+    BOOTSTRAP, BOOTSTRAP_CONTROLLER, COMMAND_CONFIG, Tool, ToolClientConfig, action, broker_message,
+    check_invalid_args,
     options::{OptionError, OptionSpec, ToolOptions},
 };
 use crate::{
@@ -27,17 +28,14 @@ pub const TOOL: Tool = Tool {
     name: "kafka-acls",
     about: "This tool helps to manage acls on kafka.",
     options: OPTIONS,
-    unsupported: &[
-        ("--bootstrap-controller", USE_BROKERS),
-        ("--authorizer", USE_BROKERS),
-        ("--authorizer-properties", USE_BROKERS),
-    ],
+    unsupported: &[("--authorizer", USE_BROKERS), ("--authorizer-properties", USE_BROKERS)],
     log: Some("error"),
     run,
 };
 
 const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
+    BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
     OptionSpec::flag(&["--add"], "Add ACLs."),
     OptionSpec::flag(&["--remove"], "Remove ACLs; without a principal, all ACLs of the resources."),

@@ -1,7 +1,7 @@
 //! `kafka-cluster` (`org.apache.kafka.tools.ClusterTool`).
 
 use super::{
-    Tool, ToolClientConfig, broker_message,
+    BOOTSTRAP_CONTROLLER, Tool, ToolClientConfig, broker_message,
     options::{OptionError, OptionSpec, ToolOptions},
 };
 use crate::output::CliError;
@@ -13,14 +13,14 @@ pub const TOOL: Tool = Tool {
     name: "kafka-cluster",
     about: "The Kafka cluster tool. Its commands are cluster-id and unregister.",
     options: OPTIONS,
-    unsupported: &[("--bootstrap-controller", USE_BROKER), ("-C", USE_BROKER)],
+    unsupported: &[],
     log: Some("error"),
     run,
 };
 
-const USE_BROKER: &str = "use --bootstrap-server with the address of a broker";
 const OPTIONS: &[OptionSpec] = &[
     OptionSpec::value(&["--bootstrap-server", "-b"], "HOST:PORT,..", "The Kafka servers to connect to."),
+    BOOTSTRAP_CONTROLLER,
     OptionSpec::value(&["--command-config", "--config", "-c"], "FILE", "Property file with client configs."),
     OptionSpec::value(&["--id", "-i"], "ID", "The broker to unregister."),
 ];

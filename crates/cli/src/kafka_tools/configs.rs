@@ -3,7 +3,8 @@
 mod quotas;
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, action, broker_message, check_invalid_args,
+    BOOTSTRAP, BOOTSTRAP_CONTROLLER, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, action, broker_message,
+    check_invalid_args,
     options::{OptionSpec, ToolOptions},
     read_properties,
 };
@@ -26,7 +27,6 @@ pub const TOOL: Tool = Tool {
     options: OPTIONS,
     unsupported: &[
         ZOOKEEPER,
-        ("--bootstrap-controller", "use --bootstrap-server HOST:PORT: brokers forward requests to the controller"),
         ("--broker-logger", "use `gregor server --log FILTER`: log levels cannot be changed at run time"),
     ],
     log: Some("error"),
@@ -35,6 +35,7 @@ pub const TOOL: Tool = Tool {
 
 const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
+    BOOTSTRAP_CONTROLLER,
     COMMAND_CONFIG,
     OptionSpec::flag(&["--describe"], "List the configs of the entity."),
     OptionSpec::flag(&["--alter"], "Alter the configs of the entity."),

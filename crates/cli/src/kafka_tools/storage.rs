@@ -9,35 +9,20 @@ use crate::{
     node_process::{self, format_error},
     output::CliError,
 };
-use metadata::config::Properties;
-use node::random_cluster_id;
+use metadata::{config::Properties, image::supported_metadata_versions};
+use node::{FormatOptions, InitialControllers, random_cluster_id};
 use runtime::{disk::Disk, task::block_on_real};
 use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
 
-/// The name of a new cluster's `metadata.version` (`MetadataVersion.IBP_4_4_IV0`).
-const METADATA_VERSION_NAME: &str = "4.4-IV0";
+/// The names that Kafka's `MetadataVersion` has for the levels of `metadata.version`.
+const METADATA_VERSION_NAMES: [(i16, &str); 2] = [(30, "4.3-IV0"), (31, "4.4-IV0")];
 
 pub const TOOL: Tool = Tool {
     name: "kafka-storage",
     about: "The Kafka storage tool: kafka-storage random-uuid, format -t ID -c FILE, or info -c FILE.",
     options: OPTIONS,
-    unsupported: &[
-        (
-            "--initial-controllers",
-            "set controller.quorum.voters in the configuration file: dynamic quorums are not supported",
-        ),
-        ("-I", "set controller.quorum.voters in the configuration file: dynamic quorums are not supported"),
-        (
-            "--no-initial-controllers",
-            "set controller.quorum.voters in the configuration file: dynamic quorums are not supported",
-        ),
-        ("-N", "set controller.quorum.voters in the configuration file: dynamic quorums are not supported"),
-        ("--release-version", "omit it: a new cluster starts at metadata.version 4.4-IV0"),
-        ("-r", "omit it: a new cluster starts at metadata.version 4.4-IV0"),
-        ("--feature", "omit it: a new cluster has metadata.version 4.4-IV0 and transaction.version 2"),
-        ("-f", "omit it: a new cluster has metadata.version 4.4-IV0 and transaction.version 2"),
-    ],
+    unsupported: &[],
     log: Some("error"),
     run,
 };
@@ -51,10 +36,19 @@ const OPTIONS: &[OptionSpec] = &[
         "A user for a new cluster: 'SCRAM-SHA-256=[name=alice,password=secret]'. Give it to every controller.",
     ),
     OptionSpec::flag(&["--ignore-formatted", "-g"], "Skip directories that are already formatted."),
-    OptionSpec::flag(
-        &["--standalone", "-s"],
-        "Format the only controller of a cluster. controller.quorum.voters must not be set.",
+    OptionSpec::flag(&["--standalone", "-s"], "Found a dynamic quorum with this controller as its only voter."),
+    OptionSpec::value(
+        &["--initial-controllers", "-I"],
+        "ID@HOST:PORT:DIRECTORY_ID,..",
+        "Found a dynamic quorum with these voters. Give each of them the same list.",
     ),
+    OptionSpec::flag(&["--no-initial-controllers", "-N"], "Join a dynamic quorum that other controllers found."),
+    OptionSpec::value(
+        &["--release-version", "-r"],
+        "VERSION",
+        "The Kafka release whose transaction.version a new cluster starts with. Its other features are gregor's.",
+    ),
+    OptionSpec::values(&["--feature", "-f"], "NAME=LEVEL", "The level of a feature in a new cluster."),
 ];
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
@@ -81,10 +75,6 @@ fn properties(options: &ToolOptions) -> Result<Properties, CliError> {
 fn format(options: &ToolOptions) -> Result<(), CliError> {
     let properties = properties(options)?;
     let cluster_id = options.get("--cluster-id").ok_or(OptionError::Missing("--cluster-id/-t"))?;
-    if options.has("--standalone") && properties.get("controller.quorum.voters").is_some() {
-        let message = "You cannot specify controller.quorum.voters and format the node with --standalone.";
-        return Err(CliError::new(properties.name_variables(message)));
-    }
     let node = node_process::configure(&properties)?;
     let ignore_formatted = options.has("--ignore-formatted");
     for directory in node.config().directories() {
@@ -97,17 +87,40 @@ fn format(options: &ToolOptions) -> Result<(), CliError> {
             )));
         }
     }
-    let users: Vec<String> = options.all("--add-scram").map(String::from).collect();
-    let formatted = block_on_real(node.format(cluster_id, true, &users)).map_err(format_error)?;
+    let options = format_options(options)?;
+    let formatted = block_on_real(node.format(cluster_id, &options)).map_err(format_error)?;
+    let level = options.metadata_version().unwrap_or(supported_metadata_versions(&properties).max);
+    let version = METADATA_VERSION_NAMES.iter().find(|(known, _)| *known == level);
+    let version = version.map_or_else(|| level.to_string(), |(_, name)| (*name).to_owned());
     if formatted.is_empty() {
         println!("All of the log directories are already formatted.");
     }
     for directory in formatted {
         let kind = if directory == node.config().metadata_directory { "metadata" } else { "data" };
         let path = directory.display();
-        println!("Formatting {kind} directory {path} with metadata.version {METADATA_VERSION_NAME}.");
+        println!("Formatting {kind} directory {path} with metadata.version {version}.");
     }
     Ok(())
+}
+
+fn format_options(options: &ToolOptions) -> Result<FormatOptions, CliError> {
+    let quorums = [
+        options.has("--standalone").then_some(InitialControllers::Standalone),
+        options.get("--initial-controllers").map(|list| InitialControllers::Listed(list.to_owned())),
+        options.has("--no-initial-controllers").then_some(InitialControllers::Joining),
+    ];
+    if quorums.iter().flatten().count() > 1 {
+        return Err(CliError::new(
+            "specify only one of --standalone, --initial-controllers and --no-initial-controllers",
+        ));
+    }
+    Ok(FormatOptions {
+        users: options.all("--add-scram").map(String::from).collect(),
+        initial_controllers: quorums.into_iter().flatten().next(),
+        release_version: options.get("--release-version").map(String::from),
+        features: options.all("--feature").map(String::from).collect(),
+        ..FormatOptions::unless_formatted()
+    })
 }
 
 /// Prints the log directories, their metadata and any problems, as `StorageTool.infoCommand` does.

@@ -3,7 +3,7 @@
 use crate::config::Properties;
 use crate::record::FeatureRange;
 use imbl::OrdMap;
-use protocol::api::SupportedFeature;
+use protocol::api::{FinalizedFeatures, SupportedFeature};
 use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 
 /// The feature that versions the metadata format (KIP-778).
@@ -15,6 +15,11 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 30, max: 31 };
 /// The level that adds ACLs, SCRAM users, client quotas and the cluster secret.
 pub const SECURITY_SINCE: i16 = 31;
+/// The feature whose level is 1 if the controller quorum is dynamic (KIP-853).
+pub const KRAFT_VERSION: &str = "kraft.version";
+/// Kafka's features that gregor always has at level 1: the consumer group protocol (KIP-848) and eligible leader
+/// replicas (KIP-966). They are reported to clients, but are neither stored nor part of a broker's registration.
+pub const FIXED_FEATURES: [&str; 2] = ["eligible.leader.replicas.version", "group.version"];
 
 /// Returns the levels that a node with this configuration supports: those of its build, capped by
 /// `gregor.metadata.version.max`. A new cluster starts at the highest of them.
@@ -25,11 +30,25 @@ pub fn supported_metadata_versions(properties: &Properties) -> FeatureRange {
 }
 
 /// Returns the features that a node supports, given its levels of [`METADATA_VERSION`].
-pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature; 2] {
+pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature; 3] {
     [
         SupportedFeature { name: METADATA_VERSION, min: metadata_versions.min, max: metadata_versions.max },
         SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: TransactionVersion::LATEST.level() },
+        SupportedFeature { name: KRAFT_VERSION, min: 0, max: 1 },
     ]
+}
+
+/// Returns the finalized and the supported features for an ApiVersions response. As in Kafka, the epoch is the offset
+/// of the metadata that they were read from.
+pub fn reported_features(
+    image: &super::Image,
+    metadata_versions: FeatureRange,
+) -> (FinalizedFeatures, Vec<SupportedFeature>) {
+    let levels = image.features.iter().chain(FIXED_FEATURES.map(|name| (name, 1)));
+    let levels = levels.map(|(name, level)| (name.to_owned(), level)).collect();
+    let fixed = FIXED_FEATURES.map(|name| SupportedFeature { name, min: 1, max: 1 });
+    let supported = supported_features(metadata_versions).into_iter().chain(fixed).collect();
+    (FinalizedFeatures { epoch: image.offset().0 - 1, levels }, supported)
 }
 
 /// The metadata log needs a level of [`METADATA_VERSION`] that this node does not support.
@@ -84,6 +103,11 @@ impl FeaturesImage {
     pub fn transaction_version(&self) -> TransactionVersion {
         let level = self.level(TRANSACTION_VERSION).unwrap_or(0);
         TransactionVersion::from_level(level).unwrap_or(TransactionVersion::LATEST)
+    }
+
+    /// Returns whether [`KRAFT_VERSION`] is finalized, so that the voters can change while the cluster runs.
+    pub fn has_dynamic_quorum(&self) -> bool {
+        self.level(KRAFT_VERSION).is_some()
     }
 
     /// Returns all finalized features, ordered by name.

@@ -1,6 +1,6 @@
 //! Pure. Validates a node's listeners, roles and voters by Kafka's rules (`KafkaConfig.validateValues`).
 
-use super::{Endpoint, invalid, is_wildcard};
+use super::{Endpoint, invalid, is_reachable};
 use crate::NodeError;
 use metadata::config::Properties;
 use protocol::ids::BrokerId;
@@ -10,7 +10,6 @@ use std::{
 };
 
 const ADVERTISED: &str = "advertised.listeners";
-const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 const CONTROLLER_NAMES: &str = "controller.listener.names";
 const INTER_BROKER: &str = "inter.broker.listener.name";
 const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
@@ -22,7 +21,6 @@ const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 /// The parsed configs that must be consistent with each other.
 pub(super) struct ParsedConfig<'a> {
     pub(super) properties: &'a Properties,
-    pub(super) host_name: &'a str,
     pub(super) id: BrokerId,
     pub(super) roles: &'a BTreeSet<&'a str>,
     pub(super) listeners: &'a [Endpoint],
@@ -41,7 +39,6 @@ impl ParsedConfig<'_> {
         check_unique_ports(self.listeners)?;
         self.check_roles()?;
         self.check_voters()?;
-        self.check_bootstrap_servers()?;
         self.check_advertised()?;
         self.check_inter_broker()?;
         self.check_protocol_map()
@@ -97,44 +94,13 @@ impl ParsedConfig<'_> {
             return Err(invalid("node.id", &reason));
         }
         for (id, address) in self.voters {
-            let (host, port) = address.rsplit_once(':').unwrap_or_default();
-            if host.is_empty() || host == "0.0.0.0" || port.parse::<u16>().is_err() {
+            if !is_reachable(address) {
                 let reason =
                     format!("has '{id}@{address}': write it as {id}@host:9093, with a host that other nodes can reach");
                 return Err(invalid(VOTERS, &reason));
             }
         }
         Ok(())
-    }
-
-    /// A controller that is the only voter elects itself. If its bootstrap servers (KIP-853) name another controller, it
-    /// would start a second cluster with the same id.
-    fn check_bootstrap_servers(&self) -> Result<(), NodeError> {
-        let Some(own_address) = self.voters.get(&self.id).filter(|_| self.voters.len() == 1) else { return Ok(()) };
-        let mut servers = self.properties.list(BOOTSTRAP_SERVERS).into_iter();
-        let Some(other) = servers.find(|server| *server != own_address && !self.is_own_controller(server)) else {
-            return Ok(());
-        };
-        let reason = format!(
-            "has {other}, which is not a listener of this controller: list all controllers in {VOTERS} on every node, \
-             {other} included, or remove {BOOTSTRAP_SERVERS} if this is the only controller"
-        );
-        Err(invalid(BOOTSTRAP_SERVERS, &reason))
-    }
-
-    /// Returns whether `host:port` is one of this node's controller listeners, as far as that is certain without DNS.
-    fn is_own_controller(&self, address: &str) -> bool {
-        let Some((host, port)) = address.rsplit_once(':') else { return false };
-        let host = host.trim_matches(['[', ']']);
-        let is_localhost = |host: &str| host.eq_ignore_ascii_case("localhost") || host == "127.0.0.1";
-        let is_this_host = is_localhost(host) || host.eq_ignore_ascii_case(self.host_name);
-        let has_host = |own: &Endpoint| {
-            own.host.eq_ignore_ascii_case(host)
-                || (is_wildcard(&own.host) && is_this_host)
-                || (is_localhost(&own.host) && is_localhost(host))
-        };
-        let mut endpoints = self.listeners.iter().chain(self.advertised.iter().filter(|it| !is_wildcard(&it.host)));
-        endpoints.any(|own| self.is_controller_listener(own) && port.parse() == Ok(own.port) && has_host(own))
     }
 
     fn check_advertised(&self) -> Result<(), NodeError> {

@@ -111,7 +111,8 @@ impl LocalCluster {
         }
         let config = NodeConfig::parse(properties, "localhost").map_err(|error| failed(error.to_string()))?;
         let (node, users) = (Node::new(config, |path| Disk::real_unchecked(path)), self.security().scram_users()?);
-        Box::pin(node.format(&self.cluster_id, true, &users)).await.map(drop).map_err(|error| failed(error.to_string()))
+        let options = node::FormatOptions { users, ..node::FormatOptions::unless_formatted() };
+        Box::pin(node.format(&self.cluster_id, &options)).await.map(drop).map_err(|error| failed(error.to_string()))
     }
 
     /// Starts the nodes that are down, and waits until they serve and every broker knows all brokers, so that a topic

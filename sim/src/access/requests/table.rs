@@ -246,4 +246,6 @@ pub static TENANT_APIS: &[TenantApi] = &[
         ("upgrade_type", Number(1)),
     ]),
     row(api::UNREGISTER_BROKER, &[(Alter, Cluster)]).with(&[("broker_id", ABSENT)]),
+    row(api::ADD_RAFT_VOTER, &[(Alter, Cluster)]).with(&[("voter_id", ABSENT)]),
+    row(api::REMOVE_RAFT_VOTER, &[(Alter, Cluster)]).with(&[("voter_id", ABSENT)]),
 ];

@@ -1,5 +1,5 @@
-//! Controller quorum maintenance: an operator stops all controllers, and restarts them with a different voter set or
-//! from a backup.
+//! Controller quorum maintenance: an operator removes a voter while the cluster runs, or stops all controllers and
+//! restarts them with a different voter set or from a backup.
 
 use super::{BeginResult, EndResult, Fault, FaultKind};
 use crate::{
@@ -13,6 +13,14 @@ pub const VOTERS_CHANGED: FaultKind = FaultKind {
     create: |target| Box::new(VotersChanged { node: target.node, ticks_left: SHUTDOWN_TICKS }),
     strength: None,
     max_duration_ms: 4_000,
+};
+
+/// Removes a voter from a dynamic quorum, and adds it back at the end.
+pub const REMOVE_VOTER: FaultKind = FaultKind {
+    name: "remove-voter",
+    create: |target| Box::new(RemoveVoter(target.node)),
+    strength: None,
+    max_duration_ms: 8_000,
 };
 
 /// Restores all controllers from a backup, which loses the metadata that was committed while the fault lasted.
@@ -54,7 +62,9 @@ struct VotersChanged {
 impl Fault for VotersChanged {
     fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
         if !cluster.may_change_voter(self.node) {
-            return Err("the node is not a controller or is the only one, or a voter is catching up");
+            return Err(
+                "the quorum is dynamic, the node is not a controller or is the only one, or a voter is catching up",
+            );
         }
         for id in cluster.nodes() {
             cluster.stop(id);
@@ -77,6 +87,24 @@ impl Fault for VotersChanged {
 
     fn impairs(&self, cluster: &SimCluster) -> Impairment {
         Impairment::Nodes(cluster.nodes())
+    }
+}
+
+struct RemoveVoter(i32);
+
+impl Fault for RemoveVoter {
+    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+        cluster.remove_voter(self.0)?;
+        Ok(format!("remove voter {}", self.0))
+    }
+
+    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        cluster.want_vote(self.0, true);
+        EndResult::Done
+    }
+
+    fn impairs(&self, _: &SimCluster) -> Impairment {
+        Impairment::Nodes(vec![self.0])
     }
 }
 

@@ -1,10 +1,10 @@
-//! DescribeQuorum (55), the only forwarded request that reads Raft's state instead of the metadata.
+//! DescribeQuorum (55): the voters and observers, and how much of the log each has.
 
-use super::{ControllerApis, invalid, wrap};
-use bytes::Bytes;
+use super::{ControllerApis, QuorumRequest};
+use crate::raft::MemberState;
 use protocol::{
     error_code::ErrorCode,
-    frame::{RequestHead, decode_body},
+    ids::BrokerId,
     messages::{
         DescribeQuorumRequest, DescribeQuorumResponse, StrBytes, TopicName,
         describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData},
@@ -16,24 +16,33 @@ use requests::{
     context::RequestContext,
 };
 use runtime::time;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// The topic-partition that represents the metadata log (`Topic.CLUSTER_METADATA_TOPIC_PARTITION`).
 const METADATA_LOG: (&str, i32) = ("__cluster_metadata", 0);
 /// The first DescribeQuorum version that returns the voters' endpoints (KIP-853).
 const NODES_SINCE: i16 = 2;
 
-/// Handles DescribeQuorum (55), following `KafkaRaftClient.handleDescribeQuorumRequest`: only the leader responds.
-/// Offsets are Raft log indexes; each entry is a batch of records. The response lists no observers, because brokers
-/// fetch from any controller and the leader does not track them.
-pub(super) fn handle(
+impl QuorumRequest for DescribeQuorumRequest {
+    async fn handle(&self, apis: &ControllerApis, context: &RequestContext) -> Result<Self::Response, ErrorCode> {
+        describe(apis, context, self)
+    }
+
+    fn error_response(code: ErrorCode) -> DescribeQuorumResponse {
+        DescribeQuorumResponse::default().with_error_code(code.code())
+    }
+}
+
+/// Follows `KafkaRaftClient.handleDescribeQuorumRequest`: only the leader responds. Offsets are Raft log indexes; each
+/// entry is a batch of records. The observers are controllers: brokers fetch from any controller, and the leader does
+/// not track them.
+fn describe(
     handlers: &ControllerApis,
     context: &RequestContext,
-    head: &RequestHead,
-) -> Result<Bytes, ErrorCode> {
-    let request: DescribeQuorumRequest = decode_body(head).map_err(invalid)?;
+    request: &DescribeQuorumRequest,
+) -> Result<DescribeQuorumResponse, ErrorCode> {
     if let Err(code) = context.authorize(AclOperation::Describe, Resource::Cluster) {
-        return wrap(head, &DescribeQuorumResponse::default().with_error_code(code.code()));
+        return Ok(DescribeQuorumRequest::error_response(code));
     }
     let requested: Vec<(TopicName, i32)> = request
         .topics
@@ -43,47 +52,53 @@ pub(super) fn handle(
         })
         .collect();
     if !matches!(&requested[..], [(topic, partition)] if (topic.as_str(), *partition) == METADATA_LOG) {
-        return wrap(head, &unknown_partitions(&requested));
+        return Ok(unknown_partitions(&requested));
     }
     let quorum = handlers.raft.describe().ok_or(ErrorCode::NotController)?;
     let now = time::wall_now();
-    let last_index = quorum.voters.get(&handlers.quorum.node_id).map_or(0, |own| own.log_end);
-    let voters = quorum.voters.iter().map(|(id, member)| {
-        let last_fetch = member.since_contact.map_or(-1, |ago| now.saturating_sub(millis(ago)));
+    let last_index = quorum.members.get(&handlers.quorum.node_id).map_or(0, |own| own.log_end);
+    let has_nodes = context.api_version >= NODES_SINCE;
+    let replica = |(id, state): (&BrokerId, &MemberState)| {
+        let last_fetch = state.since_contact.map_or(-1, |ago| now.saturating_sub(millis(ago)));
         ReplicaState::default()
             .with_replica_id((*id).into())
-            .with_log_end_offset(member.log_end)
+            .with_replica_directory_id(state.member.directory_id.filter(|_| has_nodes).unwrap_or_default().0)
+            .with_log_end_offset(state.log_end)
             .with_last_fetch_timestamp(last_fetch)
-            .with_last_caught_up_timestamp(if member.log_end >= last_index { last_fetch } else { -1 })
-    });
+            .with_last_caught_up_timestamp(if state.log_end >= last_index { last_fetch } else { -1 })
+    };
+    // Kafka's tools look for the leader among the voters, where it is missing between its removal and its handover.
+    let (voters, observers): (Vec<_>, Vec<_>) =
+        quorum.members.iter().partition(|(id, state)| state.member.is_voter || **id == handlers.quorum.node_id);
     let partition = PartitionData::default()
         .with_partition_index(METADATA_LOG.1)
         .with_error_message(None)
         .with_leader_id(handlers.quorum.node_id.into())
         .with_leader_epoch(i32::try_from(quorum.term).unwrap_or(i32::MAX))
         .with_high_watermark(quorum.committed_end)
-        .with_current_voters(voters.collect());
+        .with_current_voters(voters.into_iter().map(replica).collect())
+        .with_observers(observers.into_iter().map(replica).collect());
     let topic = TopicData::default().with_topic_name(topic_name(METADATA_LOG.0)).with_partitions(vec![partition]);
-    let nodes = if head.api_version >= NODES_SINCE { nodes(handlers) } else { Vec::new() };
+    let nodes = if has_nodes { nodes(&handlers.listener, &quorum.members) } else { Vec::new() };
     let response = DescribeQuorumResponse::default().with_error_message(None).with_topics(vec![topic]);
-    wrap(head, &response.with_nodes(nodes))
+    Ok(response.with_nodes(nodes))
 }
 
 fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Returns the voters' endpoints.
-fn nodes(handlers: &ControllerApis) -> Vec<Node> {
-    let node = |(id, address): (&protocol::ids::BrokerId, &String)| {
-        let (host, port) = address.rsplit_once(':')?;
+/// Returns the endpoints of the voters and the observers.
+fn nodes(listener: &str, members: &BTreeMap<BrokerId, MemberState>) -> Vec<Node> {
+    let node = |(id, state): (&BrokerId, &MemberState)| {
+        let (host, port) = state.member.address.rsplit_once(':')?;
         let listener = Listener::default()
-            .with_name(StrBytes::from_string(handlers.listener.to_string()))
+            .with_name(StrBytes::from_string(listener.to_owned()))
             .with_host(StrBytes::from_string(host.trim_matches(['[', ']']).to_owned()))
             .with_port(port.parse().ok()?);
         Some(Node::default().with_node_id((*id).into()).with_listeners(vec![listener]))
     };
-    handlers.quorum.voters.iter().filter_map(node).collect()
+    members.iter().filter_map(node).collect()
 }
 
 /// Returns `UNKNOWN_TOPIC_OR_PARTITION` for all requested partitions. Only the metadata log has a quorum.

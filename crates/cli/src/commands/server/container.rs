@@ -141,7 +141,11 @@ pub fn warn(config: &NodeConfig) {
 pub async fn format(node: &Node) -> Result<(), CliError> {
     let variable = |name: &&str| std::env::var(name).ok().filter(|id| !id.is_empty());
     let given = environment::CLUSTER_ID_VARIABLES.iter().find_map(variable);
-    let format_for = async |cluster_id: &str| node.format(cluster_id, true, &[]).await;
+    // As in Bitnami's image, a controller that has only bootstrap servers joins them unless it is told to found a quorum.
+    let joining = node.config().needs_dynamic_quorum().then_some(node::InitialControllers::Joining);
+    let initial_controllers = variable(&"KAFKA_INITIAL_CONTROLLERS").map(node::InitialControllers::Listed).or(joining);
+    let options = node::FormatOptions { initial_controllers, ..node::FormatOptions::unless_formatted() };
+    let format_for = async |cluster_id: &str| node.format(cluster_id, &options).await;
     let formatted = match format_for(given.as_deref().unwrap_or(environment::CLUSTER_ID)).await {
         Err(NodeError::OtherCluster { found, .. }) if given.is_none() => format_for(&found).await,
         formatted => formatted,

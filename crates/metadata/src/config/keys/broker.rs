@@ -44,15 +44,18 @@ keys! { KEYS
     public honoured "controlled.shutdown.enable", Boolean, Some("true"), Any,
         "Whether a broker moves its partition leaderships to other brokers before it shuts down.";
     public honoured "controller.listener.names", Text, None, Any, "The names of the listeners that controllers use.";
-    public mapped "controller.quorum.bootstrap.servers", List, Some(""), Any,
-        "Without controller.quorum.voters, it may name only this controller. List several in controller.quorum.voters.";
+    public honoured "controller.quorum.auto.join.enable", Boolean, Some("false"), Any,
+        "Whether a controller of a dynamic quorum makes itself a voter when it starts, in place of an earlier voter \
+         with its node id.";
+    public honoured "controller.quorum.bootstrap.servers", List, Some(""), Any,
+        "The host:port of some controllers, through which a node finds the quorum.";
     public honoured "controller.quorum.election.timeout.ms", Int, Some("500"), AtLeast(1),
         "The time without contact from the quorum leader after which a controller starts an election. Kafka's \
          default is 1000.";
     public honoured "controller.quorum.fetch.timeout.ms", Int, Some("2000"), AtLeast(1),
         "The time without contact from a majority of voters after which the quorum leader steps down.";
     public honoured "controller.quorum.voters", List, Some(""), Any,
-        "The voters of the controller quorum, as a comma-separated list of id@host:port.";
+        "The voters of a static controller quorum, as a comma-separated list of id@host:port.";
     public honoured "default.replication.factor", Int, Some("1"), AtLeast(1),
         "The replication factor of a topic that is created without one.";
     public honoured "delete.topic.enable", Boolean, Some("true"), Any, "Whether topics can be deleted.";

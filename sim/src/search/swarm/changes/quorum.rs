@@ -6,6 +6,7 @@ use metadata::image::METADATA_VERSION_RANGE;
 use scenario::{Budget, FIRST_CONTROLLER, Generated, Scenario, TimeSpan, TimelineStep, VERSION_LIMIT, WorkloadKind};
 
 const VOTERS_CHANGED: &str = "voters-changed";
+const REMOVE_VOTER: &str = "remove-voter";
 const RESTORE_QUORUM: &str = "restore-quorum";
 const UPGRADE: &str = "upgrade";
 /// The faults that may be combined with a restore: they change leaders and ISRs, but destroy no data.
@@ -16,7 +17,7 @@ const RESTORE_QUIET_MS: u64 = 10_000;
 
 /// Returns whether this module generates the given kind of fault.
 pub(super) fn draws(kind: &str) -> bool {
-    METADATA_FAULTS.contains(&kind) || [VOTERS_CHANGED, RESTORE_QUORUM, UPGRADE].contains(&kind)
+    METADATA_FAULTS.contains(&kind) || [VOTERS_CHANGED, REMOVE_VOTER, RESTORE_QUORUM, UPGRADE].contains(&kind)
 }
 
 /// Adds a quorum change to some of the scenarios that do not have one yet.
@@ -42,9 +43,31 @@ pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
             scenario.generated = Some(Generated { budget: Budget::Beyond });
             scenario.timeline.push(operation(format!("unregister {}", any_broker(draws, scenario)), at));
         }
+        21..31 => removed_voters(draws, scenario, at),
         _ => {}
     }
+    let has = |kind| scenario.timeline.iter().any(|step| step.fault.as_deref() == Some(kind));
+    let percent = if has(REMOVE_VOTER) { 70 } else { 30 };
+    scenario.cluster.dynamic_quorum = !has(VOTERS_CHANGED) && draws.chance("dynamic-quorum", 0, percent);
     restrict_for_restore(scenario);
+}
+
+/// Removes voters of a dynamic quorum and adds them back, some at the same time, and may then replace a disk.
+fn removed_voters(draws: &KeyedRng, scenario: &mut Scenario, at: u64) {
+    if scenario.cluster.controllers == 1 {
+        (scenario.cluster.combined, scenario.cluster.controllers) = (false, 3);
+    }
+    let voters = controllers(scenario);
+    let voter = |nth| voters[draws.draw("removed-voter", nth) as usize % voters.len()];
+    for nth in 0..draws.between("removed-voters", 0, 1, 4) {
+        let delay = draws.between("removed-voter-at", nth, 0, 6_000);
+        let lasts = draws.between("removed-voter-for", nth, 300, 8_000);
+        scenario.timeline.push(fault(REMOVE_VOTER, voter(nth), (at + delay).min(START_MS_MAX), lasts));
+    }
+    if draws.chance("removed-voter-disk", 0, 50) {
+        let at = draws.between("removed-voter-disk-at", 0, 3_000, START_MS_MAX);
+        scenario.timeline.push(fault("replace-metadata-disk", voter(9), at, 1_000));
+    }
 }
 
 fn any_broker(draws: &KeyedRng, scenario: &Scenario) -> i32 {

@@ -19,6 +19,8 @@ const BROKER_KEYS: Reasons = &[
         &[
             "advertised.listeners",
             "controller.listener.names",
+            "controller.quorum.auto.join.enable",
+            "controller.quorum.bootstrap.servers",
             "controller.quorum.voters",
             "inter.broker.listener.name",
             "listeners",

@@ -15,6 +15,7 @@ pub fn check(scenario: &Scenario, is_kafka: bool) -> Result<Vec<String>, String>
     let cluster = &scenario.cluster;
     let of_cluster = [
         (cluster.secured, "'secured'"),
+        (cluster.dynamic_quorum, "'dynamic_quorum'"),
         (cluster.delay_us != ClusterSpec::default().delay_us, "'delay_us'"),
         (scenario.generated.is_some(), "the fault budget of a generated timeline"),
     ];

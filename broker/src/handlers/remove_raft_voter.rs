@@ -1,0 +1,17 @@
+//! RemoveRaftVoter (81): forwarded to the active controller, which is the quorum leader.
+
+use super::{forward::ForwardedRequest, view::text};
+use protocol::{
+    error_code::ErrorCode,
+    messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse},
+};
+
+impl ForwardedRequest for RemoveRaftVoterRequest {
+    fn error_response(&self, _version: i16, error: ErrorCode) -> RemoveRaftVoterResponse {
+        RemoveRaftVoterResponse::default().with_error_code(error.code()).with_error_message(Some(text(error.message())))
+    }
+
+    fn set_throttle_time(response: &mut RemoveRaftVoterResponse, throttle_time_ms: i32) {
+        response.throttle_time_ms = throttle_time_ms;
+    }
+}
