@@ -52,6 +52,7 @@ pub struct TransactionCoordinator {
     shards: CoordinatorRuntime<HostedTransactions>,
     partitions: Arc<ReplicaManager>,
     markers: MarkerSender,
+    limits: TransactionConfig,
 }
 
 impl TransactionCoordinator {
@@ -75,6 +76,7 @@ impl TransactionCoordinator {
                 shards: CoordinatorRuntime::new(node_id, config, load_bytes, partitions.clone()),
                 partitions,
                 markers,
+                limits,
             }
         })
     }
@@ -104,6 +106,7 @@ impl TransactionCoordinator {
         unused_id: impl Future<Output = Result<ProducerId, ErrorCode>>,
         deadline: Instant,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
+        request.validate(&self.limits).map_err(TransactionError::code)?;
         // A request without an epoch is not idempotent. If it waited, it could run after its own retry, and fence it.
         let wait = if request.expected.is_some() { MARKERS_WAIT } else { Duration::ZERO };
         self.execute(&request.id, wait, deadline, unused_id, |shard, id, now, records| {

@@ -32,8 +32,7 @@ pub(super) fn handle(
         let mut groups = Vec::with_capacity(request.group_ids.len());
         for group in super::distinct(request.group_ids, Clone::clone) {
             let described = describe(&services, &context, &group).await;
-            let is_denied = matches!(described, Err(ErrorCode::GroupAuthorizationFailed));
-            let is_requested = request.include_authorized_operations && !is_denied;
+            let is_requested = request.include_authorized_operations && matches!(described, Ok(Some(_)));
             let operations = context.authorized_operations(is_requested, Resource::Group(group.as_str()));
             groups.push(group_result(group, described).with_authorized_operations(operations));
         }
@@ -69,7 +68,7 @@ fn group_result(group: GroupId, described: Result<Option<ConsumerGroupDescriptio
             .with_assignor_name(text(described.assignor.name()))
             .with_members(described.members.iter().map(member).collect()),
         Ok(None) => {
-            let message = format!("Group {} is not a consumer group.", group.as_str());
+            let message = format!("Consumer group {} not found.", group.as_str());
             group_result
                 .with_error_code(ErrorCode::GroupIdNotFound.code())
                 .with_error_message(Some(error_message::truncated(&message)))

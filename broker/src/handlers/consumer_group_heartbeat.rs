@@ -3,7 +3,7 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
-    coordination::{client_host, client_id, committed, owned, shard_for_nonempty},
+    coordination::{client_host, client_id, committed, owned},
     view::text,
 };
 use groups::{
@@ -37,10 +37,9 @@ pub(super) fn handle(
     if !services.coordinator.config().consumer_groups {
         return HandlerResult::Done(error_response(context, ErrorCode::UnsupportedVersion, None));
     }
-    let shard = match shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str()) {
-        Ok(shard) => shard,
-        Err(error) => return HandlerResult::Done(error_response(context, error, None)),
-    };
+    if let Err(error) = context.authorize(AclOperation::Read, Resource::Group(request.group_id.as_str())) {
+        return HandlerResult::Done(error_response(context, error, None));
+    }
     let mut subscribed = request.subscribed_topic_names.iter().flatten().map(|topic| Resource::Topic(topic.as_str()));
     if let Err(error) = subscribed.try_for_each(|topic| context.authorize(AclOperation::Describe, topic)) {
         return HandlerResult::Done(error_response(context, error, None));
@@ -49,6 +48,10 @@ pub(super) fn handle(
     if let Err(error) = heartbeat.validate(&group, &services.coordinator.config().groups.consumer) {
         return HandlerResult::Done(error_response(context, error.code(), Some(error.to_string())));
     }
+    let shard = match services.coordinator.shard_for(&services.metadata.image(), &group) {
+        Ok(shard) => shard,
+        Err(error) => return HandlerResult::Done(error_response(context, error, None)),
+    };
     let (member_uuid, topics) = (rand::uuid(), shard.topics().described_by(context));
     let pending =
         shard.execute_write(|groups, clock| groups.consumer_heartbeat(&group, &heartbeat, &topics, member_uuid, clock));

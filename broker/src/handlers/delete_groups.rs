@@ -3,7 +3,7 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    coordination::{committed, shard_for_nonempty},
+    coordination::{committed, shard_for},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -22,7 +22,7 @@ pub(super) fn handle(
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
         let mut results = Vec::with_capacity(request.groups_names.len());
-        for group in request.groups_names {
+        for group in super::distinct(request.groups_names, Clone::clone) {
             let code = delete(&services, &context, &group).await.err().unwrap_or(ErrorCode::None);
             results.push(DeletableGroupResult::default().with_group_id(group).with_error_code(code.code()));
         }
@@ -32,6 +32,6 @@ pub(super) fn handle(
 }
 
 async fn delete(services: &Services, context: &RequestContext, group: &GroupId) -> Result<(), ErrorCode> {
-    let shard = shard_for_nonempty(services, context, AclOperation::Delete, group.as_str())?;
+    let shard = shard_for(services, context, AclOperation::Delete, group.as_str())?;
     committed(services, shard.execute_write(|groups, _| groups.delete(group.as_str()))).await?
 }

@@ -66,12 +66,9 @@ pub(super) fn handle(
     let (services, context) = (services.clone(), context.clone());
     let deadline = context.deadline_within(request.timeout_ms);
     HandlerResult::Waiting(Box::pin(async move {
-        for ((topic, partition), outcome) in await_all(&services, pending, deadline).await {
+        for ((topic, partition), low_watermark, code) in await_all(&services, pending, deadline).await {
             let result = &mut response.topics[topic].partitions[partition];
-            match outcome {
-                Ok(low_watermark) => result.low_watermark = low_watermark.0,
-                Err(code) => result.error_code = code.code(),
-            }
+            (result.low_watermark, result.error_code) = (low_watermark.0, code.code());
         }
         context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))
@@ -90,19 +87,27 @@ fn start_deletion(
     replica.delete_records(before).map_err(|error| error.error_code())
 }
 
-/// Checkpoints the log start offsets, waits for every deletion, and returns each low watermark or error.
+/// Checkpoints the log start offsets, waits for every deletion, and returns each low watermark and error code.
 async fn await_all(
     services: &Services,
     pending: Vec<PendingDeletion>,
     deadline: Instant,
-) -> Vec<((usize, usize), Result<Offset, ErrorCode>)> {
+) -> Vec<((usize, usize), Offset, ErrorCode)> {
     let directories: BTreeSet<usize> = pending.iter().map(|entry| entry.deletion.partition().directory()).collect();
     for directory in directories {
         services.partitions.checkpoint_log_starts(directory).await;
     }
     let await_one = |entry: PendingDeletion| async move {
-        let outcome = entry.deletion.wait_for_replicas(deadline).await;
-        (entry.position, outcome.map_err(|error| error.error_code()))
+        let PendingDeletion { position, deletion } = entry;
+        match deletion.wait_for_replicas(deadline).await {
+            Ok(low_watermark) => (position, low_watermark, ErrorCode::None),
+            Err(error) => {
+                services.metadata.await_publication().await;
+                let code = locate::error_after_wait(services, deletion.partition().id(), error.error_code());
+                let reached = deletion.partition().unless_stalled(|| deletion.low_watermark().ok());
+                (position, reached.flatten().unwrap_or(Offset::UNKNOWN), code)
+            }
+        }
     };
     join_all(pending.into_iter().map(await_one)).await
 }

@@ -3,7 +3,7 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    coordination::{committed, shard_for_nonempty},
+    coordination::{committed, shard_for},
     view::text,
 };
 use groups::shard::ClassicGroupDescription;
@@ -34,10 +34,10 @@ pub(super) fn handle(
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in super::distinct(request.groups, Clone::clone) {
             let described = describe(&services, &context, &group).await;
-            let is_denied = matches!(described, Err(ErrorCode::GroupAuthorizationFailed));
-            let is_requested = request.include_authorized_operations && !is_denied;
+            let result = group_result(group.clone(), described, context.api_version);
+            let is_requested = request.include_authorized_operations && result.error_code == ErrorCode::None.code();
             let operations = context.authorized_operations(is_requested, Resource::Group(group.as_str()));
-            groups.push(group_result(group, described, context.api_version).with_authorized_operations(operations));
+            groups.push(result.with_authorized_operations(operations));
         }
         let response = DescribeGroupsResponse::default().with_throttle_time_ms(context.throttle_time_ms());
         context.respond(&response.with_groups(groups))
@@ -49,7 +49,7 @@ async fn describe(
     context: &RequestContext,
     group: &GroupId,
 ) -> Result<Option<ClassicGroupDescription>, ErrorCode> {
-    let shard = shard_for_nonempty(services, context, AclOperation::Describe, group.as_str())?;
+    let shard = shard_for(services, context, AclOperation::Describe, group.as_str())?;
     committed(services, shard.execute(|groups, _| (groups.describe(group.as_str()), Default::default()))).await
 }
 

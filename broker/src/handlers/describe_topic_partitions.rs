@@ -26,8 +26,9 @@ use protocol::{
 use requests::authorizer::{AclOperation, Resource};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Responds from the cached metadata. If the cursor has a negative partition, each requested topic gets
-/// `INVALID_REQUEST`: Kafka throws `InvalidRequestException`, and the response has no top-level error field.
+/// Responds from the cached metadata. If the cursor has a negative partition or a topic that is not requested, each
+/// requested topic gets `INVALID_REQUEST`: Kafka throws `InvalidRequestException`, and the response has no top-level
+/// error field.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -57,9 +58,10 @@ fn describe(
         false => request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= from_topic).collect(),
     };
     let mut response = DescribeTopicPartitionsResponse::default();
-    if from_partition.0 < 0 {
-        response.topics.extend(names.into_iter().map(|name| topic_error(name, ErrorCode::InvalidRequest)));
-        return response;
+    let is_requested = request.topics.is_empty() || names.contains(from_topic);
+    if request.cursor.is_some() && (from_partition.0 < 0 || !is_requested) {
+        let rejected = request.topics.iter().map(|topic| topic_error(topic.name.as_str(), ErrorCode::InvalidRequest));
+        return response.with_topics(rejected.collect());
     }
     let mut remaining = usize::try_from(request.response_partition_limit.min(page_max)).unwrap_or(0).max(1);
     for name in names {
@@ -72,9 +74,10 @@ fn describe(
             Ok(topic) => topic,
             Err(error) => {
                 let is_invalid = error == ErrorCode::UnknownTopicOrPartition && topic_name::validate(name).is_err();
-                response
-                    .topics
-                    .push(topic_error(name, if is_invalid { ErrorCode::InvalidTopicException } else { error }));
+                let is_visible = error != ErrorCode::TopicAuthorizationFailed;
+                let operations = context.authorized_operations(is_visible, Resource::Topic(name));
+                let failed = topic_error(name, if is_invalid { ErrorCode::InvalidTopicException } else { error });
+                response.topics.push(failed.with_topic_authorized_operations(operations));
                 continue;
             }
         };

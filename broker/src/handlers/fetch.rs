@@ -48,6 +48,7 @@ use std::{sync::Arc, time::Duration};
 const FOLLOWER_READS_SINCE: i16 = 11; // KIP-392: consumers may fetch from followers.
 const TOPIC_IDS_SINCE: i16 = 13; // KIP-516: topics are identified by id.
 const REPLICA_STATE_SINCE: i16 = 15; // KIP-903: a follower sends its broker epoch.
+const CURRENT_LEADER_SINCE: i16 = 16; // KIP-951: a leadership error names the leader.
 /// The pause of a delayed fetch whose partitions changed while it read them.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 /// The maximum number of concurrent disk prefetches for one fetch.
@@ -412,6 +413,14 @@ impl Fetch {
                 None => *result = Err(ErrorCode::KafkaStorageError),
             }
         }
+        let depends_on_image = |result: &Result<LogReadResult, ErrorCode>| {
+            use ErrorCode::{FencedLeaderEpoch, KafkaStorageError, NotLeaderOrFollower};
+            matches!(result, Err(KafkaStorageError | NotLeaderOrFollower | FencedLeaderEpoch))
+        };
+        // No wait may follow the check for stale slices.
+        if self.follower.is_none() && results.partitions.iter().any(depends_on_image) {
+            Box::pin(self.services.metadata.await_publication()).await;
+        }
         for (requested, result) in self.requested().zip(&mut results.partitions) {
             if matches!((&requested.replica, &*result), (Ok(replica), Ok(fetched)) if replica.is_stale(fetched)) {
                 *result = Err(ErrorCode::NotLeaderOrFollower);
@@ -452,20 +461,20 @@ impl Fetch {
         }
     }
 
-    /// Gives a consumer `UNKNOWN_TOPIC_OR_PARTITION` for a topic that was deleted while its fetch waited
-    /// (`DelayedFetch.tryComplete`). The stopped replica itself reports that it is offline.
-    fn report_deletions(&self, results: &mut ReadResults) {
-        let topics = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |_| topic));
-        for (topic, result) in topics.zip(&mut results.partitions) {
-            let is_offline = self.follower.is_none() && matches!(result, Err(ErrorCode::KafkaStorageError));
-            if is_offline && self.services.metadata.image().topic_by_name(&topic.name).is_none() {
-                *result = Err(ErrorCode::UnknownTopicOrPartition);
+    /// Tells a consumer that a partition was deleted or moved away while its fetch waited.
+    fn report_removals(&self, results: &mut ReadResults) {
+        let partitions = self.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|it| TopicPartition { topic_id: topic.topic_id, partition: it.partition })
+        });
+        for (tp, result) in partitions.zip(&mut results.partitions) {
+            if let (Err(error), None) = (result, self.follower) {
+                *error = locate::error_after_wait(&self.services, tp, *error);
             }
         }
     }
 
     fn response(mut self, mut results: ReadResults) -> ResponseAction {
-        self.report_deletions(&mut results);
+        self.report_removals(&mut results);
         self.withhold(&mut results);
         let Some((session_id, sent)) = self.update_session(&results) else {
             return encode(&self.context, empty(&self.context, ErrorCode::InvalidFetchSessionEpoch, 0));
@@ -500,7 +509,9 @@ impl Fetch {
                         requested.record_failure();
                         let tp = TopicPartition { topic_id: topic.topic_id, partition: requested.partition };
                         let mut failed = FetchedPartition::error(requested.partition, error);
-                        failed.current_leader = leaders.hint_for(error, tp);
+                        if self.context.api_version >= CURRENT_LEADER_SINCE {
+                            failed.current_leader = leaders.hint_for(error, tp);
+                        }
                         failed
                     }
                 });

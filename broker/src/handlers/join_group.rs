@@ -30,7 +30,14 @@ const NULLABLE_PROTOCOL_SINCE: i16 = 7;
 /// Responds when all members have joined, or at the latest when the rebalance timeout expires.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: JoinGroupRequest) -> HandlerResult {
     let member = MemberId::from(request.member_id.as_str());
-    let shard = match shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str()) {
+    let shard = shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str());
+    let is_timeout_valid =
+        services.coordinator.config().groups.classic.allows_session_timeout(request.session_timeout_ms);
+    let shard = match shard {
+        Ok(_) | Err(ErrorCode::NotCoordinator) if !is_timeout_valid => Err(ErrorCode::InvalidSessionTimeout),
+        shard => shard,
+    };
+    let shard = match shard {
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(respond(context, JoinResponse::rejected(member, error))),
     };

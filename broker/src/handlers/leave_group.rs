@@ -27,7 +27,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         Err(error) => return HandlerResult::Done(respond(context, Err(error))),
     };
     let group = GroupId::from(request.group_id.as_str());
-    let leaving = if context.api_version >= BATCHING_SINCE {
+    let leaving: Vec<_> = if context.api_version >= BATCHING_SINCE {
         let identity = |member: &protocol::messages::leave_group_request::MemberIdentity| MemberIdentity {
             member: member.member_id.as_str().into(),
             instance: owned(member.group_instance_id.as_ref()),
@@ -37,9 +37,18 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         vec![MemberIdentity { member: request.member_id.as_str().into(), instance: None }]
     };
     let topics = shard.topics();
-    let pending = shard.execute_write(|groups, clock| groups.leave(&group, leaving, &topics, clock));
+    let pending = shard.execute_write(|groups, clock| groups.leave(&group, leaving.clone(), &topics, clock));
     let (services, context) = (services.clone(), context.clone());
-    HandlerResult::Waiting(Box::pin(async move { respond(&context, committed(&services, pending).await.flatten()) }))
+    HandlerResult::Waiting(Box::pin(async move {
+        let left = match committed(&services, pending).await.flatten() {
+            // A missing group is an error of each member (`GroupCoordinatorService.leaveGroup`).
+            Err(error @ ErrorCode::UnknownMemberId) => {
+                Ok(leaving.into_iter().map(|identity| LeaveResult { identity, error }).collect())
+            }
+            left => left,
+        };
+        respond(&context, left)
+    }))
 }
 
 fn respond(context: &RequestContext, left: Result<Vec<LeaveResult>, ErrorCode>) -> ResponseAction {

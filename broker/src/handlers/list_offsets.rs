@@ -41,8 +41,8 @@ enum OffsetQuery {
 
 /// Waits only for a lookup by timestamp, or for the leader of a new partition.
 ///
-/// A duplicate partition gets `INVALID_REQUEST`. Only a follower on the inter-broker listener sees offsets above the
-/// high watermark.
+/// A duplicate partition gets one `INVALID_REQUEST`. Only a follower on the inter-broker listener sees offsets above
+/// the high watermark.
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ListOffsetsRequest) -> HandlerResult {
     new_partitions::when_ready(services, context, request, |services, context, request| {
         HandlerResult::done_or_running(respond(services.clone(), context.clone(), request))
@@ -81,7 +81,7 @@ async fn respond(services: Arc<Services>, context: RequestContext, request: List
         let authorized =
             if follower { name.find(&image) } else { name.find_authorized(&context, AclOperation::Describe, &image) };
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in &topic.partitions {
+        for partition in super::distinct(topic.partitions.iter().collect(), |partition| partition.partition_index) {
             let found = if counts[&(topic.name.as_str(), partition.partition_index)] > 1 {
                 Err(ErrorCode::InvalidRequest)
             } else {
@@ -126,16 +126,15 @@ async fn lookup(
     requester: LookupOrigin,
     version: i16,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
+    let query = parse_query(requested.timestamp, version);
+    if query == OffsetQuery::Unsupported && topic.err() != Some(ErrorCode::TopicAuthorizationFailed) {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
     let replica = locate::replica(services, topic?, PartitionIndex(requested.partition_index))?;
     let current_leader_epoch =
         (requested.current_leader_epoch >= 0).then_some(LeaderEpoch(requested.current_leader_epoch));
-    match parse_query(requested.timestamp, version) {
-        OffsetQuery::Local(spec) => {
-            replica.list_offset(current_leader_epoch, spec, requester).await.map_err(|error| error.error_code())
-        }
-        OffsetQuery::Tiered => Ok(None),
-        OffsetQuery::Unsupported => Err(ErrorCode::UnsupportedVersion),
-    }
+    let OffsetQuery::Local(spec) = query else { return Ok(None) };
+    replica.list_offset(current_leader_epoch, spec, requester).await.map_err(|error| error.error_code())
 }
 
 fn partition_result(

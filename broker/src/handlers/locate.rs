@@ -87,6 +87,19 @@ pub(super) fn replica_even_if_stalled(
     }
 }
 
+/// Returns the error of a request that waited on a replica. A replica that was deleted or moved away meanwhile reports
+/// that it is offline, although no disk has failed (`DelayedFetch.tryComplete`, `DelayedDeleteRecords.tryComplete`).
+pub(super) fn error_after_wait(services: &Services, tp: TopicPartition, error: ErrorCode) -> ErrorCode {
+    if error != ErrorCode::KafkaStorageError {
+        return error;
+    }
+    match services.metadata.image().partition(tp) {
+        None => ErrorCode::UnknownTopicOrPartition,
+        Some(state) if !state.replicas.contains(&services.config.node_id) => ErrorCode::NotLeaderOrFollower,
+        Some(_) => error,
+    }
+}
+
 /// Collects the current leaders and their endpoints for a response to a client with stale metadata (KIP-951).
 pub(super) struct CurrentLeaders<'a> {
     view: ClusterView<'a>,
@@ -99,13 +112,15 @@ impl<'a> CurrentLeaders<'a> {
         Self { view, hinted: BTreeSet::new() }
     }
 
-    /// Returns the leader hint for a leadership error, if another broker is the leader and clients can reach it.
+    /// Returns the leader hint for a leadership error, if clients can reach the leader. This broker names itself only
+    /// to a client with an old leader epoch, which then needs no Metadata request.
     pub(super) fn hint_for(&mut self, error: ErrorCode, tp: TopicPartition) -> Option<(BrokerId, LeaderEpoch)> {
         if !matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
             return None;
         }
         let state = self.view.image.partition(tp)?;
-        let leader = self.view.leader(state).filter(|leader| *leader != self.view.node_id)?;
+        let is_useful = |leader: &BrokerId| *leader != self.view.node_id || error == ErrorCode::FencedLeaderEpoch;
+        let leader = self.view.leader(state).filter(is_useful)?;
         self.hinted.insert(leader);
         Some((leader, state.leader_epoch))
     }

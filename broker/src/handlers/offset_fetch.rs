@@ -70,8 +70,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 Ok(fetched) => (fetched, ErrorCode::None),
                 // Versions without a group-level error code return the error for each partition.
                 Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
-                Err(error @ ErrorCode::GroupAuthorizationFailed) => (Vec::new(), error),
-                Err(error) => (with_error(&topics, error), error),
+                Err(error) => (Vec::new(), error),
             };
         let topics = fetched.into_iter().map(|(name, partitions)| {
             let partitions = partitions.into_iter().map(|(index, fetched)| partition_result(index, fetched)).collect();

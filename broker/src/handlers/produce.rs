@@ -223,7 +223,11 @@ async fn append(
     }
     let deadline = context.deadline_within(timeout_ms);
     HandlerResult::Delayed(Box::pin(async move {
-        for ((topic, partition), error) in await_acks(pending, deadline).await {
+        let failures = await_acks(pending, deadline).await;
+        if !failures.is_empty() {
+            Box::pin(services.metadata.await_publication()).await;
+        }
+        for ((topic, partition), error) in failures {
             response.responses[topic].partition_responses[partition].error_code = error.code();
         }
         finish(&services, &context, response, acks)

@@ -24,6 +24,14 @@ impl DelayedDeleteRecords {
         &self.partition
     }
 
+    /// Returns the lowest log start offset of the live replicas.
+    ///
+    /// # Errors
+    /// If the replica is no longer the leader.
+    pub fn low_watermark(&self) -> Result<Offset, DeleteRecordsError> {
+        self.partition.replica.lock().state.low_watermark(&self.partition.context.image)
+    }
+
     /// Waits until the low watermark reaches the requested offset, and returns it (`DelayedDeleteRecords`).
     ///
     /// # Errors
@@ -32,12 +40,9 @@ impl DelayedDeleteRecords {
         loop {
             let moved = self.partition.replica.lock().low_watermark_moved.clone();
             let moved = moved.notified();
-            {
-                let replica = self.partition.replica.lock();
-                let low_watermark = replica.state.low_watermark(&self.partition.context.image)?;
-                if low_watermark >= self.before {
-                    return Ok(low_watermark);
-                }
+            let low_watermark = self.low_watermark()?;
+            if low_watermark >= self.before {
+                return Ok(low_watermark);
             }
             if time::timeout_at(deadline, moved).await.is_err() {
                 return Err(DeleteRecordsError::TimedOut);

@@ -21,6 +21,7 @@ mod neighbours;
 mod quorum;
 mod quotas;
 mod read_replicas;
+mod responses;
 mod restarts;
 mod support;
 mod transaction_coordinator;

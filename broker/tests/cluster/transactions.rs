@@ -264,7 +264,8 @@ async fn stable_offset(coordinator: &Connection) -> Result<i64, ErrorCode> {
     let topic = OffsetFetchRequestTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![0]);
     let request = OffsetFetchRequest::default().with_group_id(GroupId(text(GROUP))).with_topics(Some(vec![topic]));
     let response = coordinator.call_at(7, &request.with_require_stable(true)).await.unwrap();
-    let partition = &response.topics[0].partitions[0];
+    let Some(topic) = response.topics.first() else { return Err(ErrorCode::from_wire(response.error_code)) };
+    let partition = &topic.partitions[0];
     match ErrorCode::from_wire(partition.error_code) {
         ErrorCode::None => Ok(partition.committed_offset),
         error => Err(error),

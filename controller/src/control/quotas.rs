@@ -46,7 +46,12 @@ fn alter_entity(
     }
     let mut changes = BTreeMap::new();
     for operation in &entry.ops {
-        let (kind, value) = parse(&entity, operation)?;
+        let parsed = parse(&entity, operation);
+        // A quota that the entity cannot have is already absent (`ClientQuotaControlManager.alterClientQuotaEntity`).
+        if operation.remove && parsed.is_err() {
+            continue;
+        }
+        let (kind, value) = parsed?;
         if changes.insert(kind, value).is_some() {
             return Err(format!("Duplicate quota key {}", kind.key()));
         }

@@ -75,6 +75,14 @@ pub struct ClassicGroupConfig {
     pub record_bytes_max: usize,
 }
 
+#[instrumentation::mutate]
+impl ClassicGroupConfig {
+    /// Returns whether a member may have this session timeout.
+    pub fn allows_session_timeout(&self, timeout_ms: i32) -> bool {
+        (self.min_session_timeout_ms..=self.max_session_timeout_ms).contains(&timeout_ms)
+    }
+}
+
 impl Default for ClassicGroupConfig {
     fn default() -> Self {
         Self {

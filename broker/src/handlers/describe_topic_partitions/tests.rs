@@ -115,6 +115,20 @@ fn cursor_is_rejected_when_partition_is_negative() {
 }
 
 #[test]
+fn cursor_is_rejected_when_its_topic_is_not_requested() {
+    let request = with_cursor(request_for(&["a", "c"], LIMIT), "b", 0);
+    assert_eq!(page(&cluster(), &request, LIMIT), "a INVALID_REQUEST c INVALID_REQUEST");
+}
+
+#[test]
+fn unknown_topic_has_authorized_operations() {
+    let cluster = cluster();
+    let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
+    let response = describe(&context(DESCRIBE_TOPIC_PARTITIONS, 0), view, &request_for(&["a", "gone"], LIMIT), LIMIT);
+    assert_eq!(response.topics.iter().map(|it| it.topic_authorized_operations).collect::<Vec<_>>(), [3576, 3576]);
+}
+
+#[test]
 fn pagination_lists_each_partition_once() {
     let cluster = cluster();
     let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };

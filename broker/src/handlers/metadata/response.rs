@@ -46,23 +46,15 @@ pub(super) fn build(
     let mut response = MetadataResponse::default()
         .with_cluster_id(Some(text(cluster_id)))
         .with_controller_id(view.controller_id().into())
-        .with_brokers(
-            view.alive()
-                .map(|(id, broker, endpoint)| {
-                    MetadataResponseBroker::default()
-                        .with_node_id(id.into())
-                        .with_host(text(&endpoint.host))
-                        .with_port(i32::from(endpoint.port))
-                        .with_rack(broker.rack.as_deref().map(text))
-                })
-                .collect(),
-        );
+        .with_brokers(brokers(view));
     let is_requested = (8..=10).contains(&version) && request.include_cluster_authorized_operations;
     response.cluster_authorized_operations = context.authorized_operations(is_requested, Resource::Cluster);
+    let operations = |name: &str| {
+        context
+            .authorized_operations(version >= 8 && request.include_topic_authorized_operations, Resource::Topic(name))
+    };
     let describe = |topic: &TopicImage| {
-        let is_requested = version >= 8 && request.include_topic_authorized_operations;
-        let operations = context.authorized_operations(is_requested, Resource::Topic(&topic.name));
-        topic_metadata(view, topic, version).with_topic_authorized_operations(operations)
+        topic_metadata(view, topic, version).with_topic_authorized_operations(operations(&topic.name))
     };
     let describe_requested = |requested: &MetadataRequestTopic| {
         let name = requested.name.as_ref().map(|name| name.as_str());
@@ -76,7 +68,15 @@ pub(super) fn build(
             }
             (Err(error), _) => error,
         };
-        topic_error(name, TopicId(requested.topic_id), error)
+        // The name is nullable only where topics can be requested by id.
+        let failed =
+            topic_error(name.or((version < TOPIC_IDS_SINCE).then_some("")), TopicId(requested.topic_id), error);
+        match (name, error) {
+            (Some(name), ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException) => {
+                failed.with_topic_authorized_operations(operations(name))
+            }
+            _ => failed,
+        }
     };
     response.topics = match &request.topics {
         // Version 0 has no null list, so an empty list means all topics.
@@ -96,6 +96,17 @@ pub(super) fn build(
         }
     };
     MetadataResult { response, missing }
+}
+
+fn brokers(view: ClusterView<'_>) -> Vec<MetadataResponseBroker> {
+    let brokers = view.alive().map(|(id, broker, endpoint)| {
+        MetadataResponseBroker::default()
+            .with_node_id(id.into())
+            .with_host(text(&endpoint.host))
+            .with_port(i32::from(endpoint.port))
+            .with_rack(broker.rack.as_deref().map(text))
+    });
+    brokers.collect()
 }
 
 fn find<'a>(

@@ -58,8 +58,7 @@ impl ClassicGroup {
 
     /// Validates the session timeout, the group's size limits and the request's protocols.
     fn check_join(&self, request: &JoinRequest) -> Result<(), ErrorCode> {
-        let allowed = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;
-        if !allowed.contains(&request.session_timeout_ms) {
+        if !self.config.allows_session_timeout(request.session_timeout_ms) {
             return Err(ErrorCode::InvalidSessionTimeout);
         }
         if !self.has_room_for(&request.member) || !self.fits_in_record(request) {

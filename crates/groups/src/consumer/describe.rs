@@ -4,7 +4,7 @@ use super::topics::Topics;
 use super::{ConsumerGroup, ConsumerGroupConfig, target};
 use crate::assignors::Assignor;
 use crate::ids::{GroupEpoch, GroupId, MemberEpoch, MemberId, TopicName};
-use crate::record::{MemberValue, Record, TopicPartitions};
+use crate::record::{CurrentAssignmentValue, MemberValue, Record, TopicPartitions};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{PartitionIndex, TopicId};
 use std::collections::BTreeSet;
@@ -88,7 +88,7 @@ pub struct ConsumerMemberDescription {
     pub member_epoch: MemberEpoch,
     /// The member's metadata and subscription.
     pub value: MemberValue,
-    /// The current assignment.
+    /// The current assignment, with the partitions that the member has yet to revoke.
     pub assignment: Vec<DescribedPartitions>,
     /// The target assignment.
     pub target: Vec<DescribedPartitions>,
@@ -146,6 +146,17 @@ fn with_names(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<
     known.collect()
 }
 
+/// A member is responsible for a partition until it has revoked it
+/// (`ConsumerGroupMember.asConsumerGroupDescribeMember`).
+#[instrumentation::mutate]
+pub(super) fn still_owned(current: &CurrentAssignmentValue) -> TopicPartitions {
+    let mut owned = current.assigned.clone();
+    for (topic, partitions) in &current.pending_revocation {
+        owned.entry(*topic).or_default().extend(partitions);
+    }
+    owned
+}
+
 #[instrumentation::mutate]
 impl ConsumerGroup {
     /// Derives the group's state from its epochs and members (`ConsumerGroup.maybeUpdateGroupState`).
@@ -181,7 +192,7 @@ impl ConsumerGroup {
             member: member.clone(),
             member_epoch: state.member_epoch(member),
             value: value.clone(),
-            assignment: with_names(state.currents().get(member).map(|current| &current.assigned), topics),
+            assignment: with_names(state.currents().get(member).map(still_owned).as_ref(), topics),
             target: with_names(state.targets().get(member), topics),
             member_type: if value.classic.is_some() { MemberType::Classic } else { MemberType::Consumer },
         };

@@ -64,11 +64,7 @@ impl ConsumerGroup {
         subscription: &[u8],
         topics: &dyn Topics,
     ) -> Option<bytes::Bytes> {
-        let current = self.state().current(member);
-        let mut owned = current.assigned.clone();
-        for (topic, partitions) in &current.pending_revocation {
-            owned.entry(*topic).or_default().extend(partitions);
-        }
+        let owned = super::describe::still_owned(&self.state().current(member));
         Some(embedded::encode_assignment(&owned, embedded::version(subscription).ok()?, topics))
     }
 

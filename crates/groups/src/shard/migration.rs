@@ -72,8 +72,7 @@ impl GroupShard {
     ) -> Effects<DelayedResponse> {
         let rejected =
             |member, error| Effects::response(ticket, DelayedResponse::Join(JoinResponse::rejected(member, error)));
-        let allowed = self.config.classic.min_session_timeout_ms..=self.config.classic.max_session_timeout_ms;
-        if !allowed.contains(&request.session_timeout_ms) {
+        if !self.config.classic.allows_session_timeout(request.session_timeout_ms) {
             return rejected(request.member, ErrorCode::InvalidSessionTimeout);
         }
         request.protocols = distinct(request.protocols);

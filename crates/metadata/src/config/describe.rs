@@ -6,6 +6,7 @@ use super::effective::{
     ConfigCandidate, ConfigLayers, ConfigSource, broker_candidates, broker_synonyms, topic_candidates,
 };
 use super::keys::{self, ConfigKey, ConfigScope, ConfigType};
+use super::values::{parse_boolean, parse_double, parse_list, parse_long};
 use crate::{image::Image, record::ConfigResource};
 use protocol::ids::BrokerId;
 use std::{borrow::Cow, collections::BTreeMap};
@@ -31,6 +32,40 @@ pub struct DescribedConfig {
     pub synonyms: Vec<DescribedSynonym>,
 }
 
+impl DescribedConfig {
+    /// Spells the value as Kafka prints it after parsing it: `TRUE` becomes `true`, and the ratio `1` becomes `1.0`.
+    /// DescribeConfigs does that for topics and groups (`ConfigDef.convertToString`).
+    #[must_use]
+    pub fn with_canonical_value(mut self) -> Self {
+        self.value = self.value.map(|value| canonical(self.kind, &value).unwrap_or(value));
+        if matches!(self.source, ConfigSource::DynamicTopic | ConfigSource::DynamicGroup)
+            && let Some(overridden) = self.synonyms.first_mut()
+        {
+            overridden.value.clone_from(&self.value);
+        }
+        self
+    }
+}
+
+fn canonical(kind: ConfigType, value: &str) -> Option<String> {
+    Some(match kind {
+        ConfigType::Boolean => parse_boolean(value)?.to_string(),
+        ConfigType::Int | ConfigType::Short | ConfigType::Long => parse_long(value)?.to_string(),
+        ConfigType::Double => java_double(parse_double(value)?),
+        ConfigType::List => parse_list(value).collect::<Vec<_>>().join(","),
+        ConfigType::Text | ConfigType::Class | ConfigType::Password => value.trim().to_owned(),
+    })
+}
+
+/// Formats a number as `Double.toString` does.
+fn java_double(number: f64) -> String {
+    if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
+        return format!("{number:?}");
+    }
+    let text = format!("{number:E}");
+    if text.contains('.') { text } else { text.replace('E', ".0E") }
+}
+
 /// The value of a config in one source, as listed among its synonyms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedSynonym {
@@ -48,7 +83,14 @@ pub fn topic(image: &Image, properties: &Properties, name: &str) -> Vec<Describe
     let layers = ConfigLayers::for_topic(image, properties, name);
     let describe_key = |key| {
         let candidates = topic_candidates(&layers, key);
-        (!key.internal || !candidates.is_empty()).then(|| describe(key, candidates.first().cloned(), candidates, false))
+        // Kafka lists neither the topic key's own default, nor the fallback of `log.flush.interval.ms`.
+        let is_synonym = |candidate: &&ConfigCandidate| {
+            candidate.source != ConfigSource::Default
+                || candidate.name != "log.flush.scheduler.interval.ms"
+                    && keys::synonyms(key.name).iter().any(|synonym| synonym.name == candidate.name)
+        };
+        let synonyms = candidates.iter().filter(is_synonym).cloned().collect();
+        (!key.internal || !candidates.is_empty()).then(|| describe(key, candidates.first().cloned(), synonyms, false))
     };
     keys::all(ConfigScope::Topic).filter_map(describe_key).collect()
 }

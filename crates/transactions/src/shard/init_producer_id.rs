@@ -4,7 +4,7 @@
 //! Unlike Kafka, the coordinator checks the expected epoch before it aborts an open transaction, so neither a fenced
 //! instance nor a delayed request can abort the transaction of the current one.
 
-use super::{SentEpoch, TransactionError, TransactionShard};
+use super::{SentEpoch, TransactionConfig, TransactionError, TransactionShard};
 use crate::{
     metadata::{PRODUCER_EPOCH_MAX, TransactionMetadata, TransactionState, first_epoch},
     record::{ID_BYTES_MAX, TransactionPartitions, TransactionRecord, TransactionalId},
@@ -27,6 +27,26 @@ pub struct InitProducerId {
 }
 
 #[instrumentation::mutate]
+impl InitProducerId {
+    /// Checks what does not depend on the coordinator's state, so that any broker can reject it.
+    ///
+    /// # Errors
+    /// `InvalidRequest` or `InvalidTimeout`.
+    pub fn validate(&self, config: &TransactionConfig) -> Result<(), TransactionError> {
+        // The other half of a record is left for the partitions.
+        let id_bytes_max = ID_BYTES_MAX.min(config.record_bytes_max / 2);
+        let is_negative = |expected: ProducerIdAndEpoch| expected.id.0 < 0 || expected.epoch.0 < 0;
+        if !(1..=id_bytes_max).contains(&self.id.len()) || self.expected.is_some_and(is_negative) {
+            return Err(TransactionError::InvalidRequest);
+        }
+        if !(1..=config.timeout_ms_max).contains(&self.timeout_ms) {
+            return Err(TransactionError::InvalidTimeout);
+        }
+        Ok(())
+    }
+}
+
+#[instrumentation::mutate]
 impl TransactionShard {
     /// Returns the id and epoch for the producer's next transaction. `unused_id` serves a new transactional id, or
     /// replaces a producer id whose epochs are exhausted.
@@ -40,7 +60,7 @@ impl TransactionShard {
         now: WallMillis,
         records: &mut Vec<TransactionRecord>,
     ) -> Result<ProducerIdAndEpoch, TransactionError> {
-        self.validate(request)?;
+        request.validate(&self.config)?;
         let InitProducerId { ref id, timeout_ms, expected } = *request;
         let new_id = || unused_id.map(initial_epoch).ok_or(TransactionError::NeedsProducerId);
         let producer = if let Some(metadata) = self.get(id) {
@@ -86,19 +106,6 @@ impl TransactionShard {
         };
         records.push(TransactionRecord::new(id, metadata));
         Ok(producer)
-    }
-
-    fn validate(&self, request: &InitProducerId) -> Result<(), TransactionError> {
-        // The other half of a record is left for the partitions.
-        let id_bytes_max = ID_BYTES_MAX.min(self.config.record_bytes_max / 2);
-        let is_negative = |expected: ProducerIdAndEpoch| expected.id.0 < 0 || expected.epoch.0 < 0;
-        if !(1..=id_bytes_max).contains(&request.id.len()) || request.expected.is_some_and(is_negative) {
-            return Err(TransactionError::InvalidRequest);
-        }
-        if !(1..=self.config.timeout_ms_max).contains(&request.timeout_ms) {
-            return Err(TransactionError::InvalidTimeout);
-        }
-        Ok(())
     }
 }
 

@@ -117,7 +117,17 @@ fn lookup_by_topic_id_works_from_version_12() {
     assert_eq!(show(&lookup(&cluster, &by_id(topic_id(2)), 13)), ["- UNKNOWN_TOPIC_ID"]);
     assert_eq!(lookup(&cluster, &by_id(topic_id(2)), 13).response.topics[0].topic_id, topic_id(2).0);
     let view = ClusterView { image: cluster.image(), listener: LISTENER, node_id: BrokerId(1) };
-    assert_eq!(show(&build(&context(METADATA, 11), view, "cluster", &known, true)), ["- INVALID_REQUEST"]);
+    assert_eq!(show(&build(&context(METADATA, 11), view, "cluster", &known, true)), [" INVALID_REQUEST"]);
+}
+
+#[test]
+fn unknown_topic_has_authorized_operations_when_they_are_requested() {
+    let cluster = MetadataFixture::with_brokers(1);
+    let operations = |is_requested| {
+        let request = by_names(&["gone"]).with_include_topic_authorized_operations(is_requested);
+        lookup(&cluster, &request, 9).response.topics[0].topic_authorized_operations
+    };
+    assert_eq!([operations(true), operations(false)], [3576, i32::MIN]);
 }
 
 #[test]

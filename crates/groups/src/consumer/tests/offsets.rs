@@ -142,6 +142,11 @@ fn describe_returns_current_and_target_assignments() {
         .collect();
     assert_eq!(counts, [[2, 1], [0, 1]]);
     assert_eq!(&*a.assignment[0].topic, "t");
+    let owned = Some(fixture.partitions(&[("t", &[0, 1])]));
+    let heartbeat = as_instance(crate::consumer::HeartbeatRequest { owned, ..super::harness::request("a", 1) }, "i");
+    assert_eq!(fixture.send_ok(&heartbeat).matches("t-").count(), 1, "a must revoke a partition");
+    let described = fixture.group.describe(&fixture.cluster, &fixture.config);
+    assert_eq!(described.members[0].assignment[0].partitions.len(), 2, "a has not revoked it yet");
     fixture.cluster.set("t", 0);
     let described = fixture.group.describe(&fixture.cluster, &fixture.config);
     assert!(described.members[0].assignment.is_empty(), "a deleted topic is omitted");

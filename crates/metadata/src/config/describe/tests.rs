@@ -105,6 +105,31 @@ fn group_config_falls_back_to_broker_key_when_unset() {
 }
 
 #[test]
+fn topic_config_has_only_broker_keys_as_default_synonyms() {
+    let configs = topic(&Image::default(), &Properties::new(), "orders");
+    assert_eq!(with_synonyms(&configs, "leader.replication.throttled.replicas"), "5:");
+    assert_eq!(with_synonyms(&configs, "flush.ms"), "5:9223372036854775807");
+    assert_eq!(with_synonyms(&configs, "compression.type"), "5:producer 5:compression.type=producer");
+}
+
+#[test]
+fn canonical_value_is_spelled_as_in_kafka() {
+    for (name, written, shown) in [
+        ("unclean.leader.election.enable", "FALSE", "false"),
+        ("retention.ms", " +5 ", "5"),
+        ("cleanup.policy", " delete , compact", "delete,compact"),
+        ("min.cleanable.dirty.ratio", "1", "1.0"),
+        ("min.cleanable.dirty.ratio", "0.0001", "1.0E-4"),
+        ("min.cleanable.dirty.ratio", ".00025", "2.5E-4"),
+    ] {
+        let image = Fixture::default().record(set(ConfigResource::Topic("orders".into()), name, written)).0;
+        let configs = topic(&image, &Properties::new(), "orders");
+        let config = configs.into_iter().find(|it| it.name == name).expect("the key is public").with_canonical_value();
+        assert_eq!([config.value.as_deref(), config.synonyms[0].value.as_deref()], [Some(shown); 2], "{name}");
+    }
+}
+
+#[test]
 fn client_metrics_config_has_synonym_only_when_set() {
     let image = Fixture::default().record(set(ConfigResource::ClientMetrics("m".into()), "metrics", "*")).0;
     let configs = client_metrics(&image, "m");

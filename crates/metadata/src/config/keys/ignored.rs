@@ -1,4 +1,4 @@
-//! Pure. Kafka 4.1.0 broker keys that have no effect in gregor. They are accepted so that existing configuration files
+//! Pure. Kafka 4 broker keys that have no effect in gregor. They are accepted so that existing configuration files
 //! keep working. A key that names a security plug-in accepts only what gregor has built in.
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
@@ -44,8 +44,12 @@ keys! { KEYS
     public ignored "delegation.token.secret.key", Password, None, Any, "";
     public ignored "delete.records.purgatory.purge.interval.requests", Int, Some("1"), Any, "";
     public ignored "fetch.purgatory.purge.interval.requests", Int, Some("1000"), Any, "";
+    public ignored "group.consumer.assignment.interval.ms", Int, Some("1000"), Any, "";
+    public ignored "group.consumer.assignor.offload.enable", Boolean, Some("true"), Any, "";
     public ignored "group.coordinator.append.linger.ms", Int, Some("5"), Any, "";
     public ignored "group.coordinator.threads", Int, Some("4"), Any, "";
+    public ignored "group.share.assignment.interval.ms", Int, Some("1000"), Any, "";
+    public ignored "group.share.assignor.offload.enable", Boolean, Some("true"), Any, "";
     public ignored "group.share.assignors", List, Some("simple"), Any, "";
     public ignored "group.share.delivery.count.limit", Int, Some("5"), Any, "";
     internal ignored "group.share.enable", Boolean, Some("false"), Any, "";
@@ -63,7 +67,10 @@ keys! { KEYS
         "";
     public ignored "group.share.record.lock.duration.ms", Int, Some("30000"), Any, "";
     public ignored "group.share.session.timeout.ms", Int, Some("45000"), Any, "";
+    public ignored "group.streams.assignment.interval.ms", Int, Some("1000"), Any, "";
+    public ignored "group.streams.assignor.offload.enable", Boolean, Some("true"), Any, "";
     public ignored "group.streams.heartbeat.interval.ms", Int, Some("5000"), Any, "";
+    public ignored "group.streams.initial.rebalance.delay.ms", Int, Some("3000"), Any, "";
     public ignored "group.streams.max.heartbeat.interval.ms", Int, Some("15000"), Any, "";
     public ignored "group.streams.max.session.timeout.ms", Int, Some("60000"), Any, "";
     public ignored "group.streams.max.size", Int, Some("2147483647"), Any, "";
