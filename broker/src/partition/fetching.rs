@@ -197,8 +197,10 @@ impl Partition {
         attempt: FetchAttempt,
     ) -> Result<LogReadResult, FetchError> {
         let mut replica = self.replica.lock();
-        if replica.is_discarding() && matches!(reader, FetchOrigin::Consumer { .. }) {
-            return Err(FetchRejection::NotInSync.into());
+        if replica.turns_away(position, reader) {
+            // After an error, kafka-python and older versions of librdkafka would stay with this follower.
+            let leader = replica.state.leader().filter(|leader| *leader != self.context.local);
+            return Ok(replica.redirection(position, leader.ok_or(FetchRejection::NotInSync)?));
         }
         let follower = if let FetchOrigin::Follower(fetch) = reader { Some(fetch.follower) } else { None };
         let load = follower.and_then(|follower| replica.take_prefetch(follower));
@@ -263,18 +265,7 @@ impl Partition {
         let replica = self.replica.lock();
         let follower = replica.state.preferred_read_replica(position, candidates)?;
         reachable!("leader sent a consumer to a follower");
-        Some(LogReadResult {
-            records: None,
-            aborted_transactions: Vec::new(),
-            diverging: None,
-            preferred_read_replica: Some(follower),
-            high_watermark: replica.state.high_watermark(),
-            last_stable_offset: replica.fetchable_stable_offset(),
-            log_start_offset: replica.state.log_start_offset(),
-            max_offset: position.fetch_offset,
-            uncached_bytes: None,
-            generation: replica.log_generation(),
-        })
+        Some(replica.redirection(position, follower))
     }
 
     fn emit_served(
@@ -571,4 +562,33 @@ impl Replica {
 /// Returns the end offset of `leader_epoch` in `log`, or of the largest epoch below it.
 pub(super) fn epoch_end(log: &storage::Log, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
     log.end_offset_for(leader_epoch).map(|end| EpochEnd { leader_epoch: end.leader_epoch, end_offset: end.end_offset })
+}
+
+impl Replica {
+    /// Returns whether a consumer must go to the leader: this follower is out of sync, is about to discard records, or
+    /// has deleted the offset, which the leader may still have.
+    fn turns_away(&self, position: &FetchPosition, reader: &FetchOrigin) -> bool {
+        let is_deleted = || !self.state.is_leader() && position.fetch_offset < self.state.log_start_offset();
+        matches!(reader, FetchOrigin::Consumer { .. })
+            && match self.state.check_position(position, reader) {
+                Ok(()) => self.is_discarding() || is_deleted(),
+                Err(rejection) => rejection == FetchRejection::NotInSync,
+            }
+    }
+
+    /// Returns a result without records that sends a consumer to `broker`.
+    fn redirection(&self, position: &FetchPosition, broker: BrokerId) -> LogReadResult {
+        LogReadResult {
+            records: None,
+            aborted_transactions: Vec::new(),
+            diverging: None,
+            preferred_read_replica: Some(broker),
+            high_watermark: self.state.high_watermark(),
+            last_stable_offset: self.fetchable_stable_offset(),
+            log_start_offset: self.state.log_start_offset(),
+            max_offset: position.fetch_offset,
+            uncached_bytes: None,
+            generation: self.log_generation(),
+        }
+    }
 }

@@ -186,6 +186,8 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
                     shared.backoff_ms(state, broker, false);
                     continue;
                 }
+                // A follower that cannot serve the consumer names the leader.
+                Some(FetchResult::Redirected(_)) if request.replica.follower().is_some() => None,
                 Some(FetchResult::Redirected(follower)) => {
                     let until = now().plus(millis(shared.cluster.options().metadata_age_max));
                     state.positions.on_redirect(&request.tp, request.token, follower, until);

@@ -54,13 +54,15 @@ fn follower_serves_no_consumer_between_divergence_and_truncation() {
         fixture.update(3, 1, 2, &[2, 3]);
         let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: false };
         let fetch = || fixture.partition.fetch(&position, &reader, ALL, FetchAttempt::Blocking);
-        let served = || fetch().map(|it| it.records.unwrap().next_offset.0).map_err(|error| error.error_code());
+        let served = || {
+            fetch().map(|it| it.records.map(|records| records.next_offset.0).ok_or(it.preferred_read_replica)).unwrap()
+        };
         let before = fetch().unwrap();
         assert_eq!(served(), Ok(2));
         truncate(&fixture, 1);
-        assert_eq!(served(), Err(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(served(), Err(Some(BrokerId(3))), "the consumer is sent to the leader");
         wait_for_copy().await;
-        assert_eq!(served(), Err(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(served(), Err(Some(BrokerId(3))), "the consumer is sent to the leader");
         truncate(&fixture, 1);
         assert_eq!(served(), Ok(1));
         assert!(fixture.partition.is_stale(&before));

@@ -60,7 +60,7 @@ fn delayed_fetch_ends_when_follower_leaves_isr() {
         fixture.update(1, 0, 2, &[1, 3]);
         assert!(wait.is_notified());
         let fetched = fixture.partition.fetch(&position, &READER, ALL, FetchAttempt::Delayed);
-        assert_eq!(fetched.err().map(|error| error.error_code()), Some(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(fetched.unwrap().preferred_read_replica, Some(BrokerId(1)));
     });
 }
 
