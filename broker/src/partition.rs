@@ -6,6 +6,7 @@
 //! and by `replication` (fetch and AlterPartition responses).
 
 pub mod appending;
+pub mod changes;
 pub mod compaction;
 pub mod config;
 pub mod context;
@@ -32,8 +33,9 @@ pub use stalls::{STALL_POLL_INTERVAL, STALL_WAIT_MAX};
 use crate::event::ReplicaEvent;
 use crate::metrics::ReplicaTraffic;
 use appending::AckError;
+use changes::{ChangeTracker, TrackedLog};
 use config::{ReplicaConfig, ThrottledRoles};
-use context::{QueuedIsrProposal, ReplicaContext, monotonic_now, wall_now};
+use context::{QueuedIsrProposal, ReplicaContext, monotonic_now};
 use isr::{IsrProposal, IsrResponse};
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch, TopicPartition};
 use protocol::internal::{EPOCHS_MAX, LogExtent};
@@ -48,7 +50,6 @@ use state::{
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use storage::{Log, LogError, SyncTask};
 
@@ -58,8 +59,7 @@ const RANK: u8 = 10;
 pub struct Partition {
     id: TopicPartition,
     topic: Arc<str>,
-    /// The index of the log directory that holds the log. It changes when the log moves.
-    directory: AtomicUsize,
+    changes: Arc<ChangeTracker>,
     context: Arc<ReplicaContext>,
     traffic: Arc<ReplicaTraffic>,
     replica: DiskLock<Replica>,
@@ -68,7 +68,7 @@ pub struct Partition {
 
 struct Replica {
     state: PartitionState,
-    log: Log,
+    log: TrackedLog,
     purgatory: Purgatory,
     /// Notified when the low watermark may have advanced, or this replica may no longer be the leader.
     low_watermark_moved: Arc<Notify>,
@@ -174,13 +174,14 @@ impl Partition {
         let state = PartitionState::new(context.local, lag_max, (start, end), high_watermark);
         let (local, name) = (context.local, topic.clone());
         let stand_in = move || Replica::unavailable(id, &name, local);
+        let changes = Arc::new(ChangeTracker::new(id, directory, context.clone()));
+        let log = TrackedLog::new(log, Some(changes.clone()));
         let replica = DiskLock::new(RANK, log.disk().clone(), Replica::new(id, state, log), stand_in);
-        let directory = AtomicUsize::new(directory);
         let traffic = Arc::default();
         Arc::new(Self {
             id,
             topic,
-            directory,
+            changes,
             context,
             traffic,
             replica,
@@ -205,7 +206,7 @@ impl Partition {
 
     /// Returns the index of the log directory that holds the log.
     pub fn directory(&self) -> usize {
-        self.directory.load(Ordering::Acquire)
+        self.changes.directory()
     }
 
     /// Returns the name of the partition directory, such as `orders-0`.
@@ -327,7 +328,8 @@ impl Partition {
         });
     }
 
-    /// Proposes to remove lagging followers from the ISR. Called every half `replica.lag.time.max.ms`.
+    /// Proposes to remove lagging followers from the ISR. Called every half `replica.lag.time.max.ms` while the
+    /// replica is scheduled for it.
     pub fn tick(&self) {
         let mut replica = self.replica.lock();
         if let Some(proposal) = replica.state.on_tick(monotonic_now()) {
@@ -348,23 +350,6 @@ impl Partition {
         let mut replica = self.replica.lock();
         replica.set_config(&self.topic, config);
         self.reevaluate(&mut replica);
-    }
-
-    /// Starts and returns a flush if one is due, for example after a segment roll or because of `flush.ms`.
-    pub fn flush_if_due(&self) -> Option<SyncTask> {
-        let replica = self.replica.lock();
-        let due = !matches!(replica.state.role(), ReplicaRole::Offline) && replica.log.is_flush_due(wall_now());
-        due.then(|| replica.log.flush())
-    }
-
-    /// Returns the offset below which all records are durable.
-    pub fn recovery_point(&self) -> Offset {
-        self.replica.lock().log.recovery_point()
-    }
-
-    /// Records that the checkpoint file now holds `stored` as the log's recovery point.
-    pub fn recovery_point_stored(&self, stored: Offset) {
-        self.replica.lock().log.recovery_point_stored(stored);
     }
 
     /// Stops serving and completes all delayed requests, ahead of [`Self::close`] or a rename of the directory.
@@ -468,6 +453,7 @@ impl Partition {
         if let Some(proposal) = effects.propose {
             self.propose(replica, proposal);
         }
+        self.schedule_isr_check(replica);
     }
 
     /// Completes, in order, the delayed requests that wait for the high watermark.
@@ -508,7 +494,7 @@ impl Partition {
 }
 
 impl Replica {
-    fn new(id: TopicPartition, state: PartitionState, log: Log) -> Self {
+    fn new(id: TopicPartition, state: PartitionState, log: TrackedLog) -> Self {
         Self {
             state,
             log,

@@ -4,6 +4,7 @@
 //! or commits. It stays inactive until the metadata contains the registration of this incarnation, because earlier
 //! metadata may be older than the logs. Driven by the metadata cache, which delivers every image in order.
 
+mod changes;
 mod checkpoints;
 mod compaction;
 mod creation;
@@ -19,6 +20,7 @@ mod updates;
 pub use compaction::{CleanerStats, CleanerStatus};
 pub use loading::{LoadedReplicas, LogDirLoadError, ReplicaManagerConfig, ReplicationChannels};
 
+use crate::partition::changes::Job;
 use crate::partition::context::ReplicaContext;
 use crate::partition::state::PartitionUpdate;
 use crate::partition::{
@@ -260,10 +262,12 @@ impl ReplicaManager {
         &self.leader_lost
     }
 
-    /// Runs the periodic ISR shrink check on every leader replica.
+    /// Runs the periodic ISR shrink check on every leader replica that may have a lagging follower.
     pub fn tick(&self) {
-        for partition in self.all() {
-            partition.unless_stalled(|| partition.tick());
+        for partition in self.take_scheduled(Job::IsrCheck) {
+            if partition.unless_stalled(|| partition.tick()).is_none() {
+                partition.changes().schedule(Job::IsrCheck);
+            }
         }
     }
 

@@ -53,6 +53,11 @@ impl Partition {
         CompactionPause(self.clone())
     }
 
+    /// Returns whether the topic's `cleanup.policy` includes `compact`.
+    pub fn is_compacted(&self) -> bool {
+        self.replica.lock().log.config().compacts
+    }
+
     /// Returns the cleanable range of the log if compaction is due (`LogCleanerManager.grabFilthiestCompactedLog`).
     pub fn due_compaction(&self) -> Option<CleanableRange> {
         let replica = self.replica.lock();

@@ -2,6 +2,7 @@
 //!
 //! This module makes no decisions. Created by [`crate::replica_manager`] and read under a partition's lock.
 
+use super::changes::JobLists;
 use super::isr::{BrokerLookup, IsrProposal};
 use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
@@ -97,6 +98,8 @@ pub struct ReplicaContext {
     pub quarantine_permits: Vec<Semaphore>,
     /// The quarantined data of the replicas that are being re-replicated.
     pub repairs: PendingRepairs,
+    /// The replicas that each periodic job must visit.
+    pub jobs: JobLists,
 }
 
 impl ReplicaContext {

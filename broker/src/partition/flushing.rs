@@ -1,4 +1,4 @@
-//! Forced flushes (`flush.messages`), which must complete before a record is acknowledged.
+//! Periodic flushes, and forced flushes (`flush.messages`), which must complete before a record is acknowledged.
 //!
 //! A replica runs at most one flush at a time, which covers everything appended before it started. The flush has its
 //! own task, so its error reaches the replica even if the request is cancelled. An append that triggers a flush is
@@ -6,13 +6,18 @@
 //! (`UnifiedLog.append`). Other appends are not delayed.
 
 use super::appending::AckError;
+use super::changes::Job;
+use super::context::wall_now;
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
-use protocol::ids::Offset;
+use protocol::ids::{Offset, WallMillis};
 use runtime::sync::LockGuard;
 use runtime::task;
 use std::sync::Arc;
 use storage::SyncTask;
+
+/// A time at which every `flush.ms` has passed, except for the default, which means never.
+const FAR_FUTURE: WallMillis = WallMillis(i64::MAX - 1);
 
 /// A handle for awaiting the flush of appended records.
 #[derive(Debug)]
@@ -60,6 +65,34 @@ impl Replica {
 }
 
 impl Partition {
+    /// Starts and returns a flush if one is due, for example after a segment roll or because of `flush.ms`. The replica
+    /// stays scheduled until no flush can become due without a change to the log.
+    pub fn flush_if_due(&self) -> Option<SyncTask> {
+        let replica = self.replica.lock();
+        if matches!(replica.state.role(), ReplicaRole::Offline) {
+            return None;
+        }
+        if replica.log.is_flush_due(FAR_FUTURE) {
+            self.changes.schedule(Job::Flush);
+        }
+        replica.log.is_flush_due(wall_now()).then(|| replica.log.flush())
+    }
+
+    /// Returns the offset below which all records are durable.
+    pub fn recovery_point(&self) -> Offset {
+        self.replica.lock().log.recovery_point()
+    }
+
+    /// Records that the checkpoint file now holds `stored` as the log's recovery point.
+    pub fn recovery_point_stored(&self, stored: Offset) {
+        let mut replica = self.replica.lock();
+        // Idle replicas get this call too. It changes no offset, but makes a flush due after a truncation.
+        replica.log.untracked().recovery_point_stored(stored);
+        if replica.log.is_flush_due(FAR_FUTURE) {
+            self.changes.schedule(Job::Flush);
+        }
+    }
+
     /// Starts a flush if `flush.messages` requires one, and returns its handle. The high watermark does not pass `from`
     /// until it completes.
     pub(super) fn flush_if_needed(

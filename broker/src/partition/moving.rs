@@ -13,7 +13,6 @@ use protocol::ids::Offset;
 use runtime::sync::LockGuard;
 use runtime::time;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::{CopyOrigin, EpochEntry, Log, LogConfig, LogError, LogSlice};
 
@@ -172,9 +171,9 @@ impl Partition {
             return Err(Box::new(copy));
         }
         self.replica.set_disk(copy.disk().clone());
-        self.directory.store(directory, Ordering::Release);
+        self.changes.on_moved(directory);
         let config = replica.log.config().clone();
-        let old = std::mem::replace(&mut replica.log, copy);
+        let old = std::mem::replace(&mut *replica.log, copy);
         replica.log.set_config(config);
         if old.was_compactable() {
             replica.log.mark_compactable();

@@ -4,6 +4,7 @@
 //! [`Partition::unless_stalled`]. Once the disk has timed out, a lock that is still held is replaced by that of an
 //! empty offline replica. `broker/src/replica_manager/monitoring.rs` describes the whole mechanism.
 
+use super::changes::TrackedLog;
 use super::context::monotonic_now;
 use super::state::PartitionState;
 use super::{Partition, Replica};
@@ -44,7 +45,8 @@ impl Replica {
     pub(super) fn unavailable(tp: TopicPartition, topic: &str, local: BrokerId) -> Self {
         let mut state = PartitionState::new(local, Duration::ZERO, (Offset::ZERO, Offset::ZERO), Offset::ZERO);
         state.go_offline();
-        Self::new(tp, state, Log::unavailable(&Log::directory_name(topic, tp.partition), tp))
+        let log = Log::unavailable(&Log::directory_name(topic, tp.partition), tp);
+        Self::new(tp, state, TrackedLog::new(log, None))
     }
 }
 

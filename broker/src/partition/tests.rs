@@ -98,6 +98,7 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
         expiry,
         quarantine_permits,
         repairs: context::PendingRepairs::default(),
+        jobs: changes::JobLists::default(),
     };
     (Arc::new(context), receiver)
 }

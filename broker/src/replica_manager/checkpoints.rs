@@ -7,6 +7,7 @@
 //! does when an append fails.
 
 use super::{Checkpoints, LogDirectory, OpenFailure, ReplicaManager};
+use crate::partition::changes::Job;
 use crate::partition::{Partition, STALL_WAIT_MAX};
 use futures_util::future::{join_all, join3};
 use protocol::ids::{BrokerEpoch, Offset, PartitionIndex};
@@ -93,8 +94,8 @@ impl ReplicaManager {
                     // The expiry clock must be read often to distinguish a clock jump from elapsed time.
                     self.context.expiry.now();
                     let is_due = time::now() >= retention_at;
-                    self.checkpoint_log_starts(dir_index).await;
-                    self.checkpoint_cleaner_offsets(dir_index).await;
+                    self.refresh_log_starts(dir_index).await;
+                    self.refresh_cleaner_offsets(dir_index).await;
                     self.finish_repairs(dir_index).await;
                     self.delete_old_segments(dir_index, is_due).await;
                     self.write_metadata_checkpoint(dir_index).await;
@@ -105,7 +106,7 @@ impl ReplicaManager {
                     }
                 }
                 () = time::sleep_until(high_watermark_at) => {
-                    self.write_high_watermarks(dir_index).await;
+                    self.refresh_high_watermarks(dir_index).await;
                     high_watermark_at = time::now() + high_watermark_interval;
                 }
                 () = time::sleep_until(recovery_at) => {
@@ -117,8 +118,52 @@ impl ReplicaManager {
         }
     }
 
+    async fn refresh_high_watermarks(&self, dir_index: usize) {
+        if self.is_outdated(dir_index, Job::HighWatermarks, |all| &all.high_watermarks, high_watermark_entry).await {
+            self.write_high_watermarks(dir_index).await;
+        }
+    }
+
+    pub(super) async fn refresh_log_starts(&self, dir_index: usize) {
+        if self.is_outdated(dir_index, Job::LogStarts, |all| &all.log_starts, log_start_entry).await {
+            self.checkpoint_log_starts(dir_index).await;
+        }
+    }
+
+    async fn refresh_cleaner_offsets(&self, dir_index: usize) {
+        let entry = Partition::first_dirty_offset;
+        if self.is_outdated(dir_index, Job::CleanerOffsets, |all| &all.first_dirty_offsets, entry).await {
+            self.checkpoint_cleaner_offsets(dir_index).await;
+        }
+    }
+
+    /// Returns whether a checkpoint file may have to be rewritten, judging by the replicas that have changed. Those
+    /// whose entry is outdated stay scheduled, because the write may fail.
+    async fn is_outdated(
+        &self,
+        dir_index: usize,
+        job: Job,
+        file: fn(&Checkpoints) -> &Checkpoint,
+        entry: fn(&Partition) -> Option<Offset>,
+    ) -> bool {
+        let directory = &self.directories[dir_index];
+        if directory.has_failed() {
+            return false;
+        }
+        let current = directory.checkpoints.lock().await;
+        let changes = self.take_changes(job, dir_index);
+        let mut is_outdated = changes.has_removals;
+        for partition in changes.replicas {
+            if file(&current).get(partition.topic(), partition.id().partition) != entry(&partition) {
+                partition.changes().schedule(job);
+                is_outdated = true;
+            }
+        }
+        is_outdated
+    }
+
     async fn flush_due_logs(&self, dir_index: usize) {
-        for partition in self.replicas_in(dir_index) {
+        for partition in self.take_changes(Job::Flush, dir_index).replicas {
             if let Some(flush) = partition.flush_if_due() {
                 // Periodic flushes are not urgent, so they run sequentially.
                 if let Err(error) = flush.await {
@@ -140,7 +185,7 @@ impl ReplicaManager {
             return;
         }
         let mut current = directory.checkpoints.lock().await;
-        let next = checkpoint_of(&self.replicas_in(dir_index), |partition| Some(partition.status().high_watermark));
+        let next = checkpoint_of(&self.replicas_in(dir_index), high_watermark_entry);
         let Checkpoints { high_watermarks, unopened, .. } = &mut *current;
         let written = replace(directory, (high_watermarks, unopened), next, checkpoint::HIGH_WATERMARK).await;
         self.fail_on_error(dir_index, written);
@@ -182,8 +227,7 @@ impl ReplicaManager {
         if directory.has_failed() {
             return current.log_starts.clone();
         }
-        let start = |partition: &Partition| Some(partition.status().log_start_offset).filter(|at| *at > Offset::ZERO);
-        let starts = checkpoint_of(&self.replicas_in(dir_index), start);
+        let starts = checkpoint_of(&self.replicas_in(dir_index), log_start_entry);
         let Checkpoints { log_starts, unopened, .. } = &mut *current;
         let written = replace(directory, (log_starts, unopened), starts, checkpoint::LOG_START).await;
         let log_starts = log_starts.clone();
@@ -286,7 +330,7 @@ impl ReplicaManager {
     }
 
     /// Returns every replica in a log directory, including those not yet matched to the metadata.
-    fn replicas_in(&self, dir_index: usize) -> Vec<Arc<Partition>> {
+    pub(super) fn replicas_in(&self, dir_index: usize) -> Vec<Arc<Partition>> {
         self.replicas.lock().with_open_log().filter(|partition| partition.directory() == dir_index).collect()
     }
 
@@ -304,6 +348,14 @@ impl ReplicaManager {
             self.fail_directory(dir_index);
         }
     }
+}
+
+fn high_watermark_entry(partition: &Partition) -> Option<Offset> {
+    Some(partition.status().high_watermark)
+}
+
+fn log_start_entry(partition: &Partition) -> Option<Offset> {
+    Some(partition.status().log_start_offset).filter(|at| *at > Offset::ZERO)
 }
 
 /// Builds a checkpoint with an entry for each replica for which `offset` returns one.

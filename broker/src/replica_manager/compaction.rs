@@ -9,6 +9,7 @@
 
 use super::ReplicaManager;
 use crate::partition::Partition;
+use crate::partition::changes::Job;
 use crate::partition::context::monotonic_now;
 use metadata::config::effective::{ConfigLayers, broker_long, broker_value};
 use protocol::ids::{MonotonicMillis, TopicPartition};
@@ -124,7 +125,12 @@ impl ReplicaManager {
     fn dirtiest(&self, skipped: &BTreeSet<TopicPartition>) -> Option<Arc<Partition>> {
         let mut status = self.cleaner();
         status.uncleanable.retain(|_, known| known.strong_count() > 0);
-        let candidates = self.all().into_iter().filter(|partition| !status.is_uncleanable(partition));
+        let mut compacted = self.take_scheduled(Job::Compaction);
+        compacted.retain(|partition| partition.unless_stalled(|| partition.is_compacted()) != Some(false));
+        // Time alone can make a compacted log due.
+        compacted.iter().for_each(|partition| partition.changes().schedule(Job::Compaction));
+        let hosted = compacted.into_iter().filter(|partition| self.get(partition.id()).is_some());
+        let candidates = hosted.filter(|partition| !status.is_uncleanable(partition));
         let due = candidates.filter_map(|partition| {
             let due = partition.unless_stalled(|| partition.due_compaction())??;
             Some((due.dirty_ratio(), partition))

@@ -166,7 +166,9 @@ impl ReplicaManager {
             }
             wanted
         };
-        if !is_added {
+        if is_added {
+            partition.changes().on_added_or_removed();
+        } else {
             reachable!("replica was removed before its log was created");
             self.delete(partition);
         }

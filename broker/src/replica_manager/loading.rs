@@ -18,6 +18,7 @@ use super::{
 };
 use crate::event::DirectoryAction;
 use crate::partition::Partition;
+use crate::partition::changes::JobLists;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::{
     CurrentImage, PendingRepairs, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, wall_now,
@@ -155,6 +156,7 @@ impl ReplicaManager {
             expiry: SharedExpiryClock::default(),
             quarantine_permits: opened.iter().map(|_| Semaphore::new(QUARANTINE_COPIES_MAX)).collect(),
             repairs: PendingRepairs::default(),
+            jobs: JobLists::default(),
         });
         let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), BTreeSet::new());
         let mut proof = opened[0].broker_epoch.filter(|_| offline.is_empty());

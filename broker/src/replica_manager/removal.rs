@@ -29,6 +29,7 @@ impl ReplicaManager {
             replicas.hosted.remove(&tp)
         };
         let Some(HostedPartition::Online(partition)) = removed else { return };
+        partition.changes().on_added_or_removed();
         self.stop_copying(tp);
         let may_have_last_copy = image.partition(tp).is_some() && partition.predates_unclean_election();
         if mutated!("truncates-without-copy", may_have_last_copy, false) {
@@ -48,6 +49,7 @@ impl ReplicaManager {
     pub(super) fn quarantine_corrupt(self: &Arc<Self>, corrupt: &Partition) {
         reachable!("a corrupt replica is re-replicated");
         tracing::warn!(partition = %corrupt.id(), topic = %corrupt.topic(), "quarantining corrupt log as stray");
+        corrupt.changes().on_added_or_removed();
         self.stop_copying(corrupt.id());
         if let Some(stray) = self.quarantine_replica(corrupt) {
             self.context.repairs.insert(corrupt.pending_repair(stray, corrupt.status().size));

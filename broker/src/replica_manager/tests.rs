@@ -1,5 +1,6 @@
 //! Tests of the replica manager across restarts and metadata changes, on simulated disks.
 
+mod changes;
 mod compaction;
 mod corruption;
 mod creation;

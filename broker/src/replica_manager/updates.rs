@@ -81,6 +81,7 @@ impl ReplicaManager {
         observe_quarantine(tp);
         // Another log may reuse the directory name only after this point.
         self.replicas.lock().unclaimed.remove(&tp);
+        partition.changes().on_added_or_removed();
     }
 
     /// Reconciles the leaderless replicas whose log creation was put off because another broker might have their
@@ -185,7 +186,8 @@ impl ReplicaManager {
 }
 
 impl ReplicaMap {
-    fn open_log_of(&self, tp: TopicPartition) -> Option<Arc<Partition>> {
+    /// Returns the replica if its log is open, even if it is not yet matched to the metadata.
+    pub(super) fn open_log_of(&self, tp: TopicPartition) -> Option<Arc<Partition>> {
         match self.hosted.get(&tp) {
             Some(HostedPartition::Online(partition)) => Some(partition.clone()),
             Some(HostedPartition::Creating(_)) | None => self.unclaimed.get(&tp).cloned(),

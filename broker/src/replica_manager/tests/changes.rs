@@ -1,0 +1,122 @@
+//! Tests that periodic jobs skip idle replicas, and still do what is due.
+
+use super::*;
+use crate::partition::fetching::{FetchAttempt, FetchLimits};
+use crate::partition::isr::FollowerFetch;
+use crate::partition::state::{FetchOrigin, FetchPosition};
+
+/// Starts a broker that leads `orders`, whose other replica is not in the ISR.
+async fn leader() -> (Fixture, Arc<Partition>) {
+    let mut broker = Fixture::new();
+    broker.start().await;
+    broker.register();
+    broker.create_topic(1, 1);
+    let partition = broker.await_leader(1).await;
+    (broker, partition)
+}
+
+/// Takes the replicas that the job would visit next.
+fn visits(broker: &Fixture, job: Job) -> Vec<TopicPartition> {
+    broker.partitions().take_scheduled(job).iter().map(|partition| partition.id()).collect()
+}
+
+fn fetch_as_follower(partition: &Arc<Partition>, fetch_offset: Offset) {
+    let current_leader_epoch = Some(partition.status().leader_epoch);
+    let position = FetchPosition { current_leader_epoch, fetch_offset, last_fetched_epoch: None };
+    let follower = FetchOrigin::Follower(FollowerFetch {
+        follower: BrokerId(2),
+        broker_epoch: BrokerEpoch(1),
+        fetch_offset,
+        log_start_offset: Offset::ZERO,
+        high_watermark: None,
+    });
+    let limits = FetchLimits { bytes_max: 1 << 20, at_least_one: true };
+    partition.fetch(&position, &follower, limits, FetchAttempt::First).unwrap();
+}
+
+#[test]
+fn jobs_visit_only_changed_replicas() {
+    run(|| async {
+        let (mut broker, partition) = leader().await;
+        (2..=20).for_each(|topic| broker.create_named(topic, &format!("t{topic}"), 2));
+        let (_trigger, stop) = runtime::sync::shutdown();
+        task::spawn("replica-manager", broker.partitions().clone().run(stop));
+        time::sleep(Duration::from_secs(22)).await;
+        assert_eq!(broker.partitions().all().len(), 20);
+        broker.partitions().tick();
+        broker.partitions().compact_due_logs().await;
+        broker.partitions().checkpoint_recovery_points().await;
+        assert_eq!(visits(&broker, Job::IsrCheck), [tp(1)], "a follower is outside the ISR");
+        for job in Job::ALL {
+            assert_eq!(visits(&broker, job).len(), 0, "{job:?}");
+        }
+        append(&partition);
+        for job in Job::ALL {
+            assert_eq!(visits(&broker, job), [tp(1)], "{job:?}");
+        }
+    });
+}
+
+#[test]
+fn idle_log_is_flushed_once_flush_ms_has_passed() {
+    run(|| async {
+        let (mut broker, partition) = leader().await;
+        let (resource, name) = (ConfigResource::Topic("orders".into()), "flush.ms".to_owned());
+        broker.publish(&[Record::Config { resource, name, value: Some("10000".to_owned()) }]);
+        append(&partition);
+        let (_trigger, stop) = runtime::sync::shutdown();
+        task::spawn("replica-manager", broker.partitions().clone().run(stop));
+        time::sleep(Duration::from_secs(15)).await;
+        assert_eq!(partition.recovery_point(), Offset(1));
+        assert_eq!(visits(&broker, Job::Flush).len(), 0);
+    });
+}
+
+#[test]
+fn log_start_checkpoint_is_retried_after_full_disk_and_drops_removed_replica() {
+    run(|| async {
+        let (mut broker, partition) = leader().await;
+        let disk = Disk::simulated(broker.disk.clone());
+        let read = || Checkpoint::read(&disk, storage::checkpoint::LOG_START).unwrap();
+        (0..3).for_each(|_| append(&partition));
+        broker.partitions().refresh_log_starts(0).await;
+        partition.delete_records(Some(Offset(2))).unwrap();
+        broker.disk.set_faults(simulated::DiskFaults { no_space: true, ..simulated::DiskFaults::default() });
+        broker.partitions().refresh_log_starts(0).await;
+        broker.disk.set_faults(simulated::DiskFaults::default());
+        assert_eq!(read().get("orders", PartitionIndex(0)), None);
+        broker.partitions().refresh_log_starts(0).await;
+        assert_eq!(read().get("orders", PartitionIndex(0)), Some(Offset(2)));
+        broker.partitions().refresh_log_starts(0).await;
+        broker.delete_topic(1);
+        broker.partitions().refresh_log_starts(0).await;
+        assert_eq!(read().get("orders", PartitionIndex(0)), None);
+    });
+}
+
+#[test]
+fn follower_of_idle_partition_leaves_isr_once_it_lags() {
+    // The follower falls behind because the leader appends, or because it has lost a record.
+    for is_append in [true, false] {
+        run(move || async move {
+            let (mut broker, partition) = leader().await;
+            broker.publish(&[leader_change(1, Some(1), &[1, 2])]);
+            broker.await_leader(1).await;
+            append(&partition);
+            fetch_as_follower(&partition, Offset(1));
+            broker.partitions().tick();
+            fetch_as_follower(&partition, Offset(1));
+            assert_eq!(visits(&broker, Job::IsrCheck).len(), 0);
+            match is_append {
+                true => append(&partition),
+                false => fetch_as_follower(&partition, Offset(0)),
+            }
+            let mut proposals = broker.channels.take().unwrap().proposals;
+            broker.partitions().tick();
+            assert!(proposals.try_recv().is_err(), "the follower was caught up a moment ago");
+            time::sleep(broker.partitions().context().lag_max + Duration::from_secs(1)).await;
+            broker.partitions().tick();
+            assert_eq!(proposals.try_recv().unwrap().proposal.isr(), BTreeSet::from([LOCAL]));
+        });
+    }
+}
