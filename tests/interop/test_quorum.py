@@ -300,3 +300,22 @@ def test_second_process_of_running_voter_and_foreign_controller_are_refused(node
     run(nodes.gregor, "storage", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", nodes.file(8), "--standalone")
     nodes.start(8)
     nodes.await_log(8, "refuses it")
+    nodes.stop(1, 2, 3, 7)
+    for _ in range(3):
+        warnings = lambda: (nodes.work / "8.log").read_text().count("may have a quorum already")
+        seen = warnings()
+        eventually("controller 8 warns again, instead of founding a quorum", lambda: warnings() > seen)
+
+
+def test_only_voter_keeps_running_when_others_found_quorum_with_its_name(nodes):
+    nodes.launch(1, "--standalone", bootstrap=[1])
+    nodes.await_voters(1)
+    directories = [nodes.members()[1]["directory_id"], CLUSTER_ID, CLUSTER_ID]
+    nodes.stop(1)
+    initial = ",".join(f"{node}@{nodes.address(node)}:{directories[node - 1]}" for node in (1, 2, 3))
+    for node in 2, 3:
+        nodes.launch(node, "--initial-controllers", initial)
+    eventually("the wrong quorum has a history", lambda: nodes.members().get(2, {}).get("lag") == 0)
+    nodes.start(1)
+    nodes.await_log(1, "another quorum has this cluster's id")
+    assert nodes.voters(at=nodes.address(1)) == [1]

@@ -90,9 +90,11 @@ impl Raft {
     /// Polls the other voters until the catch-up target is known. Returns `None` for a new cluster.
     async fn discover(&self) -> Result<Option<RaftProgress>, BackgroundError> {
         let (mut others, mut warned_at) = (BTreeMap::new(), time::now());
-        let (mut majority_since, mut is_stored) = (None, false);
+        let (mut majority_since, mut is_stored, mut is_refused) = (None, false, false);
         loop {
             let (all_responded, refusal) = self.poll_others(&mut others).await;
+            // A controller that has refused this one and is now restarting may still have a quorum.
+            is_refused = refusal.is_some() || (is_refused && !all_responded);
             let own = self.voter.status();
             let is_same_quorum = |other: &VoterStatus| own.is_dynamic() || other.voters == own.voters;
             // This controller may have been a voter and lost its log. No voter may be removed until it has caught up.
@@ -103,11 +105,11 @@ impl Raft {
             }
             let obstacle = match admission::admit(&own, &others) {
                 AdmissionDecision::Bootstrap => {
-                    let wait = self.wait_before_bootstrap(all_responded, refusal.is_some());
+                    let wait = self.wait_before_bootstrap(all_responded, is_refused);
                     if majority_since.get_or_insert_with(time::now).elapsed() >= wait {
                         return Ok(None);
                     }
-                    format!("a bootstrap server does not respond: it founds a new quorum after {wait:?}")
+                    "a bootstrap server does not respond, and may have a quorum already".to_owned()
                 }
                 AdmissionDecision::CatchUp(floor) => return Ok(Some(floor)),
                 AdmissionDecision::WaitFor(missing) => obstacle(&own, &others, &missing),
@@ -145,8 +147,9 @@ impl Raft {
         }
         let mut survey = self.peers.survey(others).await;
         others.append(&mut survey.statuses);
-        if let Some(caller) = self.voter.caller() {
-            others.entry(caller.node_id).or_insert(caller);
+        let is_news = |caller: &VoterStatus| others.get(&caller.node_id).is_none_or(|known| !known.has_history);
+        if let Some(caller) = self.voter.caller().filter(is_news) {
+            others.insert(caller.node_id, caller);
         }
         (survey.is_complete, survey.refusal)
     }

@@ -357,8 +357,11 @@ impl LocalVoter {
             return Ok(());
         };
         if !members.has_voter(peer.key()) {
-            let has_own_id = peer.members().is_some_and(|theirs| theirs.voters().0.contains(&self.quorum.node_id));
-            if mismatch == PeerMismatch::History && has_own_id && voters.0.iter().eq([&self.quorum.node_id]) {
+            let has_old_disk =
+                |theirs: &Members| theirs.predecessor_of(self.quorum.key()).is_some_and(|old| theirs.has_voter(old));
+            let knows_old_disk =
+                peer.members().is_some_and(|theirs| theirs.has_voter(peer.key()) && has_old_disk(theirs));
+            if mismatch == PeerMismatch::History && knows_old_disk && voters.0.iter().eq([&self.quorum.node_id]) {
                 // This controller lost its disk, and founded a quorum of its own while the others were away.
                 self.fail_as_diverged(&format!("controllers {} are at {}", peer.voters, peer.history.position()));
             } else if mismatch == PeerMismatch::History {

@@ -78,14 +78,14 @@ class KnownDifference:
         assert self.field == CONNECTION or self.field in response_fields(self.api), f"{self}: no such field"
         assert self.then in ("continue", "retry", "stop"), f"{self}: `then` must be continue, retry or stop"
 
-    def explains(self, request, response, difference):
+    def explains(self, request, responses, difference):
         return (
             (request.api, difference.field) == (self.api, self.field)
             and re.fullmatch(self.kafka, difference.kafka, re.DOTALL)
             and re.fullmatch(self.gregor, difference.gregor, re.DOTALL)
             and re.search(self.at, difference.at)
             and re.search(self.request, str(request))
-            and re.search(self.response, str(response))
+            and re.search(self.response, str(responses))
         )
 
     def __str__(self):

@@ -100,6 +100,14 @@ def records_are_deleted_within_batch_of_open_transaction(s):
 
 
 @script
+def follower_lacks_offset(s):
+    s.succeed(*s.delete_records())
+    s.pair.each(Cluster.await_replication, s.topic, 0, True)
+    for offset in 0, 9:
+        s.fail("OFFSET_OUT_OF_RANGE", *s.fetch(offset, MaxWaitMs=0), broker=2)
+
+
+@script
 def fetch_limit_cuts_batch(s):
     s.add_partition()
     s.succeed(*s.produce(count=50))

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from .cluster import BARRIER
+from .coverage import outcomes
 from .generator import GROUP, TRANSACTION, action, by_topic
 
 CLASSIC, CONSUMER = "classic", "consumer"
@@ -89,10 +90,13 @@ class Groups:
     def commit(self):
         g, group = self.g, self.group()
         version = g.version("OffsetCommit", first=9 if group.speaking(CONSUMER) and g.chance(0.8) else 0)
-        self.call(group, "OffsetCommit", self.commit_fields(group), version)
+        if "OFFSET_METADATA_TOO_LARGE" in outcomes(
+            self.call(group, "OffsetCommit", self.commit_fields(group), version)
+        ):
+            self.anchor(group)
 
     def anchor(self, group):
-        """Commits an offset that stays. If a group's only offsets are aborted, Kafka keeps it and gregor does not."""
+        """Commits an offset that stays. Kafka keeps a group whose only offsets are aborted or rejected."""
         if not group.is_anchored and not group.members:
             body = {"GroupId": group.name, "Topics": [{"Name": BARRIER, "Partitions": [{"PartitionIndex": 0}]}]}
             self.g.call("OffsetCommit", body, self.g.coordinator(GROUP, group.name))

@@ -147,7 +147,9 @@ class Pair:
         """Returns the `then` of the known differences between two responses. Raises `Mismatch` for any other."""
         actions, unexplained = set(), []
         for difference in compare(kafka, gregor):
-            if known := next((it for it in self.known_differences if it.explains(request, kafka, difference)), None):
+            if known := next(
+                (it for it in self.known_differences if it.explains(request, (kafka, gregor), difference)), None
+            ):
                 known.matches += 1
                 actions.add(known.then)
             else:

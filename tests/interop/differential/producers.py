@@ -60,6 +60,8 @@ class Producers:
             if may_be_invalid and g.chance(0.12):
                 # These depend on the topic's configs.
                 other_time = g.pick(-1, timestamp + DAY_MS // 2, timestamp - 2 * DAY_MS)
+                # A broker forgets an idempotent producer with an old timestamp, at a time of its own.
+                other_time = max(other_time, timestamp) if header else other_time
                 return g.pick((other_time, key, value), (timestamp, None, value), (timestamp, key, 2000 * b"v"))
             return timestamp, key, value
 
