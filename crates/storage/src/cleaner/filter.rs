@@ -13,16 +13,19 @@
 //! While a replica is out of sync, no tombstone or marker gets a delete horizon or expires: see
 //! `broker/src/partition/compaction.rs`.
 //!
-//! Another rule is specific to gregor: the first batch of each leader epoch is retained, empty if necessary. A new
-//! replica learns epoch start offsets from the batches that it fetches. If it learned one that is too high and became
-//! leader, a returning follower would keep uncommitted records of the previous epoch (KIP-101; invariant
-//! `follower_log_is_leader_prefix`).
+//! Two rules are specific to gregor. The earlier batches that an idempotent producer may still retry are retained too,
+//! empty if necessary. Otherwise a new replica would not recognize the retry, and would respond with
+//! `OUT_OF_ORDER_SEQUENCE_NUMBER` (invariant `errors_are_justified`).
+//!
+//! The first batch of each leader epoch is also retained, empty if necessary. A new replica learns epoch start offsets
+//! from the batches that it fetches. If it learned one that is too high and became leader, a returning follower would
+//! keep uncommitted records of the previous epoch (KIP-101; invariant `follower_log_is_leader_prefix`).
 //!
 //! **Limitation.** As in Kafka, this can still happen if the epoch's first batch is below the log start offset, or if
 //! an older cleaner removed it.
 
 use super::{offset_map::OffsetMap, transactions::CleanedTransactions};
-use crate::producer_state::ProducerState;
+use crate::producer_state::{ProducerState, RecentBatches};
 use bytes::BytesMut;
 use protocol::{
     ids::{Offset, ProducerEpoch, ProducerId, WallMillis},
@@ -33,8 +36,8 @@ use std::collections::BTreeMap;
 /// The batch that must be retained so that a producer's state can be rebuilt from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LastRecord {
-    /// The data batch with this last offset.
-    Data(Offset),
+    /// The last of these data batches.
+    Data(RecentBatches),
     /// A transaction marker of this epoch, in which the producer wrote no data.
     Marker(ProducerEpoch),
 }
@@ -48,14 +51,18 @@ impl LastRecords {
     pub fn of(producers: &ProducerState) -> Self {
         let last = |(producer_id, entry): (ProducerId, &crate::producer_state::ProducerEntry)| {
             let marker = LastRecord::Marker(entry.producer_epoch);
-            (producer_id, entry.last_batch().map_or(marker, |batch| LastRecord::Data(batch.last_offset)))
+            (producer_id, entry.last_batch().map_or(marker, |_| LastRecord::Data(entry.batches)))
         };
         Self(producers.iter().map(last).collect())
     }
 
-    fn is_last_batch(&self, header: &BatchHeader) -> bool {
+    fn retains(&self, header: &BatchHeader) -> bool {
         match self.0.get(&header.producer_id) {
-            Some(LastRecord::Data(last_offset)) => header.last_offset() == *last_offset,
+            Some(LastRecord::Data(batches)) => {
+                // A transaction is compacted only after it has ended, and then its batches are no longer retried.
+                let retained = if header.is_transactional() { 1 } else { usize::MAX };
+                batches.as_slice().iter().rev().take(retained).any(|batch| batch.last_offset == header.last_offset())
+            }
             Some(LastRecord::Marker(epoch)) => header.is_control() && header.producer_epoch == *epoch,
             None => false,
         }
@@ -122,7 +129,7 @@ impl RecordFilter {
             return Ok(FilterResult::Retain);
         }
         let discards = can_discard && (!header.is_control() || self.is_expired(header));
-        let retain_empty = (header.has_producer_id() && self.producers.is_last_batch(header))
+        let retain_empty = (header.has_producer_id() && self.producers.retains(header))
             || header.next_offset() == self.first_uncleanable
             || batch.is_last
             || batch.starts_epoch;

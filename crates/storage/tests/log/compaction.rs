@@ -873,22 +873,24 @@ fn full_truncation_deletes_leader_epoch_checkpoint_immediately() {
 }
 
 #[test]
-fn compaction_retains_last_batch_of_producer_as_empty_batch() {
+fn compaction_retains_batches_that_producer_may_retry_as_empty_batches() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, compacted()).await;
-        leader_append(&mut log, keyed(Compression::None, (7, 3, 0), false, &[(0, true), (1, true)], 1), 0)
-            .expect("disk is healthy");
-        leader_append(&mut log, keyed(Compression::None, (7, 3, 2), false, &[(0, true)], 2), 0)
-            .expect("disk is healthy");
+        let batch = |sequence| keyed(Compression::None, (7, 3, sequence), false, &[(0, true)], 1);
+        for sequence in 0..6 {
+            leader_append(&mut log, batch(sequence), 0).expect("disk is healthy");
+        }
         put(&mut log, &[(0, true), (1, true)], 3);
         log.roll(NOW).expect("disk is healthy");
         compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
         let all: Vec<_> =
             contents(&log).iter().map(|batch| (batch.header.base_offset.0, batch.records.len())).collect();
-        assert_eq!(all, [(2, 0), (3, 2)]);
+        assert_eq!(all, [(1, 0), (2, 0), (3, 0), (4, 0), (5, 0), (6, 2)]);
+        let remembered = |log: &Log| log.producers().get(ProducerId(7)).map(|entry| entry.batches);
+        let before = remembered(&log);
         reopen(&mut log, &disk, false, true).await;
-        leader_append(&mut log, keyed(Compression::None, (7, 3, 3), false, &[(0, true)], 4), 0)
-            .expect("next sequence should be accepted");
+        assert_eq!(remembered(&log), before);
+        leader_append(&mut log, batch(6), 0).expect("next sequence should be accepted");
     });
 }
 
