@@ -41,7 +41,7 @@ use parts::{MessagePart, Reassembly};
 use peers::Peers;
 use protocol::{
     error_code::ErrorCode,
-    ids::{BrokerId, MetadataOffset},
+    ids::{BrokerId, DirectoryId, MetadataOffset},
     internal::RaftMessageType,
 };
 use runtime::{
@@ -110,6 +110,15 @@ pub enum RaftStartError {
     VotersMissing {
         /// The voter set stored on disk.
         stored: VoterSet,
+    },
+    /// `meta.properties` is damaged or belongs to another log. The leader would never accept this controller.
+    #[error(
+        "the metadata log knows this controller by another directory id than meta.properties has: write \
+         directory.id={in_log} in meta.properties"
+    )]
+    OtherDirectoryId {
+        /// The directory id that the log has for this node id.
+        in_log: DirectoryId,
     },
     /// The quorum options are inconsistent.
     #[error("invalid quorum options: {0}")]
@@ -217,7 +226,11 @@ impl Raft {
             .await
             .map_err(|error| RaftStartError::Raft(error.to_string()))?;
         voter.server.get_or_init(|| raft.server_metrics());
-        if let Err(error) = voter.begin_change().await {
+        let prepared = async {
+            voter.check_directory_id()?;
+            voter.begin_change().await
+        };
+        if let Err(error) = prepared.await {
             // The startup error is more useful than a shutdown error.
             let _ = raft.shutdown().await;
             return Err(error);

@@ -319,3 +319,19 @@ def test_only_voter_keeps_running_when_others_found_quorum_with_its_name(nodes):
     nodes.start(1)
     nodes.await_log(1, "another quorum has this cluster's id")
     assert nodes.voters(at=nodes.address(1)) == [1]
+
+
+def test_voter_with_another_directory_id_names_the_right_one(nodes):
+    nodes.launch(1, "--standalone", bootstrap=[1])
+    nodes.await_voters(1)
+    directory = nodes.members()[1]["directory_id"]
+    nodes.stop(1)
+    file = nodes.work / "1/meta.properties"
+    text = file.read_text()
+    file.write_text(text.replace(directory, CLUSTER_ID))
+    nodes.start(1)
+    assert nodes.processes.pop(1).wait(60) != 0
+    assert f"write directory.id={directory} in meta.properties" in (nodes.work / "1.log").read_text()
+    file.write_text(text)
+    nodes.start(1)
+    nodes.await_voters(1)

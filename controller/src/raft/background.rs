@@ -167,10 +167,12 @@ impl Raft {
             }
         }
         let mut last = floor.last;
-        while self.log.progress().last < last {
+        // An earlier part of the log may have the directory that this one replaces, which a restart would refuse.
+        let is_behind = |last| self.log.progress().last < last || (self.voter.is_dynamic() && !self.is_member());
+        while is_behind(last) {
             self.voter.participation.send_replace(Participation::CatchingUp(last));
             let reached = async move {
-                while self.log.progress().last < last {
+                while is_behind(last) {
                     time::sleep(POLL_INTERVAL).await;
                 }
             };

@@ -296,6 +296,17 @@ impl LocalVoter {
         *self.participation.borrow() == Participation::Voting
     }
 
+    /// Checks that a log with which this controller has caught up is its own.
+    ///
+    /// # Errors
+    /// The log has another directory for this node id.
+    pub fn check_directory_id(&self) -> Result<(), RaftStartError> {
+        match self.members().predecessor_of(self.quorum.key()).filter(|_| self.is_voting()) {
+            Some(other) => Err(RaftStartError::OtherDirectoryId { in_log: other.directory_id }),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the status to send to peers.
     pub fn status(&self) -> VoterStatus {
         let progress = self.log.progress();
