@@ -125,9 +125,6 @@ class Fetches:
             time = g.base_time_ms + g.random.randrange(1100)
             timestamp = g.pick(LATEST, LATEST, EARLIEST, time, time, time, g.pick(0, MAX_TIMESTAMP, MAX_TIMESTAMP))
             epoch, timestamp = g.current_epoch(partition), g.usually(timestamp, EARLIEST_LOCAL, LATEST_TIERED, -9)
-            if timestamp == LATEST_TIERED and (partition.leader != broker or epoch not in (-1, partition.epoch)):
-                # gregor has no tiered storage, and says so without checking that it leads in this epoch.
-                timestamp = LATEST
             return {"PartitionIndex": partition.index, "CurrentLeaderEpoch": epoch, "Timestamp": timestamp}
 
         topics = by_topic(g.usually(partitions, 2 * partitions), "Partitions", wanted)
