@@ -95,10 +95,11 @@ impl LocalCluster {
         }
         let mut child = command.spawn().map_err(files::at(Path::new("nohup")))?;
         files::write(&self.node_folder(id).join("pid"), &format!("{}\n", child.id()))?;
+        let pid = sysinfo::Pid::from_u32(child.id());
         task::spawn_detached_thread("node-reaper", move || drop(child.wait()))?;
-        // A process has no command line during `exec`. If it never gets one, it has exited, which its callers report.
-        let is_visible = || async { Ok(self.pid(id).ok_or_else(String::new)) };
-        wait_until(Duration::from_secs(1), is_visible).await.ok();
+        // A process has no command line during `exec`, so it would look down while `nohup` turns into the node.
+        let has_started = || async { Ok(if is_launching(pid) { Err(String::new()) } else { Ok(()) }) };
+        wait_until(START_TIMEOUT, has_started).await.ok();
         Ok(true)
     }
 
@@ -194,8 +195,9 @@ impl LocalCluster {
         wait_until(START_TIMEOUT, check).await
     }
 
-    /// A process that replaces itself has no command line for a moment, so this looks for a while.
-    async fn has_exited(&self, id: i32) -> bool {
+    /// Returns whether a node's process is gone. A process that replaces itself, as Java can, has no command line for a
+    /// moment, so this looks for a while.
+    pub async fn has_exited(&self, id: i32) -> bool {
         wait_until(Duration::from_millis(300), || async { Ok(self.pid(id).ok_or_else(String::new)) }).await.is_err()
     }
 
@@ -282,6 +284,12 @@ impl LocalCluster {
         };
         wait_until(STOP_TIMEOUT, check).await
     }
+}
+
+/// Returns whether the process exists and has yet to reach the program that `nohup` runs.
+fn is_launching(pid: sysinfo::Pid) -> bool {
+    let system = load_processes(ProcessesToUpdate::Some(&[pid]));
+    system.process(pid).is_some_and(|process| process.cmd().first().is_none_or(|program| program == "nohup"))
 }
 
 fn load_processes(which: ProcessesToUpdate<'_>) -> System {

@@ -152,7 +152,9 @@ pub(super) async fn wait_until_healthy(
 ) -> Result<(), String> {
     let since = time::now();
     loop {
-        if let Some(id) = nodes.cluster.ids().into_iter().find(|id| nodes.cluster.pid(*id).is_none()) {
+        if let Some(id) = nodes.cluster.ids().into_iter().find(|id| nodes.cluster.pid(*id).is_none())
+            && nodes.cluster.has_exited(id).await
+        {
             let log = nodes.cluster.log_file(id);
             return Err(format!("node {id} exited: see {}", log.display()));
         }
