@@ -155,7 +155,7 @@ def test_kafkas_tool_replaces_every_controller_while_cluster_serves(nodes, requi
     brokers = nodes.addresses(BROKERS)
     admin = AdminClient({"bootstrap.servers": brokers})
     eventually("all brokers are registered", lambda: len(admin.list_topics(timeout=60).brokers) == len(BROKERS))
-    verify = [nodes.gregor, "verify", "-b", brokers, "--replicas", "3", "--rate", "200", "--for", "90s", "-o", "json"]
+    verify = [nodes.gregor, "verify", "-b", brokers, "--replicas", "3", "--rate", "200", "--for", "3m", "-o", "json"]
     load = subprocess.Popen(verify, stdout=subprocess.PIPE, text=True)
     eventually("verify has its topic", lambda: "verify" in nodes.topic("list"))
     for old, new in (1, 4), (2, 5), (3, 6):
@@ -170,7 +170,7 @@ def test_kafkas_tool_replaces_every_controller_while_cluster_serves(nodes, requi
         nodes.stop(old)
         nodes.topic("create", f"after-{old}", "-r", 3)
     assert load.poll() is None, "verify ended before the last replacement"
-    report = json.loads(load.communicate(timeout=120)[0])
+    report = json.loads(load.communicate(timeout=240)[0])
     print(report)
     assert report["acknowledged"] > 0 and report["lost"] + report["duplicated"] + report["rejected"] == 0
     assert report["longest_gap_ms"] < 2000
