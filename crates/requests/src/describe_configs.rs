@@ -83,7 +83,7 @@ pub struct DescribedNode<'a> {
 }
 
 /// Responds immediately (`ConfigHelper.handleDescribeConfigsRequest`). A node describes only itself: another node's
-/// id, or an unsupported resource type, gets `INVALID_REQUEST`. Resources beyond the [`Budget`] get `POLICY_VIOLATION`.
+/// id, or an unsupported resource type, gets `INVALID_REQUEST`. Resources beyond the `Budget` get `POLICY_VIOLATION`.
 pub fn respond(node: &DescribedNode<'_>, context: &RequestContext, request: &DescribeConfigsRequest) -> ResponseAction {
     let mut budget = Budget::default();
     let describe = |resource: &DescribeConfigsResource| {
