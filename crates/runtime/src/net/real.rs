@@ -23,6 +23,11 @@ const IO_SLICES_MAX: usize = 64;
 /// The maximum size of one `sendfile` call, so that one connection does not occupy a worker thread for long.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const SENDFILE_BYTES: u64 = 1 << 20;
+/// A file range up to this size is copied, so that it shares one system call and one packet with its neighbours. With
+/// `sendfile` it would take three calls, and wake the peer once more.
+const COPIED_SLICE_BYTES_MAX: u64 = 8 << 10;
+/// The memory for such copies in one send.
+const COPIED_BYTES_MAX: u64 = 32 << 10;
 /// The buffer space reserved for one read of a readable connection.
 pub(super) const READ_BYTES: usize = 64 << 10;
 /// The maximum size of one read.
@@ -137,7 +142,7 @@ impl RealReadHalf {
             } else if buffer.capacity() - buffer.len() < READ_BYTES / 4 {
                 buffer.reserve(READ_BYTES);
             }
-            match self.0.try_read_buf(&mut (&mut *buffer).limit(bytes_max)) {
+            match self.try_read(buffer, bytes_max) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     if buffer.is_empty() {
                         let unused = std::mem::take(buffer);
@@ -151,6 +156,21 @@ impl RealReadHalf {
         }
     }
 
+    /// A read that does not fill the buffer has drained the socket, so the next one waits for the kernel's notification.
+    /// That saves a system call, and keeps a peer that responds at once from getting ahead of the other connections.
+    fn try_read(&self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<usize> {
+        let (room, mut short) = (bytes_max.min(buffer.capacity() - buffer.len()), None);
+        let read = self.0.try_io(Interest::READABLE, || match self.0.try_read_buf(&mut buffer.limit(room))? {
+            count if 0 < count && count < room => {
+                short = Some(count);
+                // Tokio then clears the readiness that it had before the read, but none that has arrived since.
+                Err(io::ErrorKind::WouldBlock.into())
+            }
+            count => Ok(count),
+        });
+        short.map_or(read, Ok)
+    }
+
     pub(super) fn peer_address(&self) -> io::Result<SocketAddr> {
         self.0.peer_addr()
     }
@@ -160,8 +180,20 @@ impl RealReadHalf {
     }
 }
 
+/// Reads a small range from the page cache into the start of `unused`. Returns `None` if the range is large, does not
+/// fit, or cannot be read at once.
+fn copy_if_small<'a>(slice: &FileSlice, unused: &mut &'a mut [u8]) -> Option<&'a [u8]> {
+    let copy = (slice.length <= COPIED_SLICE_BYTES_MAX).then(|| unused.split_off_mut(..slice.length as usize))??;
+    crate::disk::cached_only(|| slice.file.read_exact_at(copy, slice.position)).ok()?.ok()?;
+    Some(copy)
+}
+
 impl RealWriteHalf {
     pub(super) async fn send(&mut self, header: &[u8], body: &[BodySlice]) -> io::Result<()> {
+        let copied_bytes = body.iter().filter(|slice| matches!(slice, BodySlice::File(_))).map(BodySlice::len);
+        let copied_bytes = copied_bytes.filter(|length| *length <= COPIED_SLICE_BYTES_MAX).sum::<u64>();
+        let mut copies = vec![0; copied_bytes.min(COPIED_BYTES_MAX) as usize];
+        let mut unused = &mut copies[..];
         let mut memory = VecDeque::with_capacity(IO_SLICES_MAX.min(body.len() + 1));
         memory.push_back(header);
         for slice in body {
@@ -169,10 +201,13 @@ impl RealWriteHalf {
                 BodySlice::Bytes(bytes) => memory.push_back(bytes),
                 // Skipped, because no data would follow the packet that `MSG_MORE` holds back.
                 BodySlice::File(slice) if slice.length == 0 => {}
-                BodySlice::File(slice) => {
-                    self.send_memory(&mut memory, true).await?;
-                    self.send_file(slice).await?;
-                }
+                BodySlice::File(slice) => match copy_if_small(slice, &mut unused) {
+                    Some(copy) => memory.push_back(copy),
+                    None => {
+                        self.send_memory(&mut memory, true).await?;
+                        self.send_file(slice).await?;
+                    }
+                },
             }
         }
         self.send_memory(&mut memory, false).await
@@ -213,14 +248,18 @@ impl RealWriteHalf {
             return self.copy_file(slice).await;
         }
         let (mut position, end) = (slice.position, slice.position + slice.length);
+        let mut cached_to = position;
         while position < end {
-            let count = (end - position).min(SENDFILE_BYTES) as usize;
-            self.0.writable().await?;
-            let piece = FileSlice { file: slice.file.clone(), position, length: count as u64 };
-            // On a page cache miss, `sendfile` would block the async thread.
-            if !piece.seems_cached() {
-                piece.load(crate::disk::DiskWork::Read).await?;
+            if position == cached_to {
+                self.0.writable().await?;
+                cached_to = end.min(position + SENDFILE_BYTES);
+                let piece = FileSlice { file: slice.file.clone(), position, length: cached_to - position };
+                // On a page cache miss, `sendfile` would block the async thread.
+                if !piece.seems_cached() {
+                    piece.load(crate::disk::DiskWork::Read).await?;
+                }
             }
+            let count = (cached_to - position) as usize;
             let sent = self
                 .when_writable(|socket| {
                     let mut offset = position;
