@@ -72,9 +72,14 @@ impl BatchReader {
         let is_buffered = position >= self.at && position + length as u64 <= self.at + self.bytes.len() as u64;
         if !is_buffered {
             let wanted = (self.size - position).min(length.max(self.chunk_bytes) as u64) as usize;
+            // The start of a batch that the last chunk cut off is not read again.
+            let kept = self.bytes.get(position.wrapping_sub(self.at) as usize..).map_or(0, <[u8]>::len);
+            let from = self.bytes.len() - kept;
+            self.bytes.copy_within(from.., 0);
             self.bytes.resize(wanted, 0);
-            self.file.read_exact_at(&mut self.bytes, position)?;
             self.at = position;
+            let read = self.file.read_exact_at(&mut self.bytes[kept..], position + kept as u64);
+            read.inspect_err(|_| self.bytes.clear())?;
         }
         Ok(())
     }
