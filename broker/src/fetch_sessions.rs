@@ -3,10 +3,13 @@
 //!
 //! This module reads no partition. The Fetch handler calls it; the follower side is `replication::session`.
 //!
+//! A follower's session sets idle partitions aside until they change (`broker/src/partition/idle.rs`).
+//!
 //! Unlike in Kafka, a session belongs to its follower or principal, and all sessions together hold at most 128 MiB.
 //! In a full cache, a new or growing session evicts idle ones. A follower's also evicts those of consumers, and a
 //! consumer's those of a principal that holds more than its own.
 
+use crate::partition::idle::{ChangedReplicas, IdleWatch};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MonotonicMillis, Offset, PartitionIndex, TopicId},
@@ -132,6 +135,9 @@ struct Session {
     /// The partitions in read order. A partition that returned records moves to the end, so that none starves
     /// (KIP-227).
     partitions: BTreeMap<u64, CachedPartition>,
+    /// The partitions that fetches skip. They keep their places in the read order.
+    idle: BTreeMap<u64, (CachedPartition, IdleWatch)>,
+    changes: Arc<ChangedReplicas>,
     positions: BTreeMap<SessionPartition, u64>,
     next_position: u64,
 }
@@ -176,6 +182,7 @@ impl Session {
             self.next_position += 1;
             self.bytes += partition_bytes(&tp);
         }
+        self.wake(position);
         let cached = self.partitions.entry(position).or_insert(CachedPartition { tp, params, last_sent });
         cached.params = params;
         if last_sent.is_some() {
@@ -186,8 +193,24 @@ impl Session {
     fn forget(&mut self, tp: &SessionPartition) {
         if let Some(position) = self.positions.remove(tp) {
             self.partitions.remove(&position);
+            self.idle.remove(&position);
             self.bytes -= partition_bytes(tp);
         }
+    }
+
+    /// Makes fetches read a partition again. Returns it, unless it was not idle.
+    fn wake(&mut self, position: u64) -> Option<&CachedPartition> {
+        let (cached, _) = self.idle.remove(&position)?;
+        Some(self.partitions.entry(position).or_insert(cached))
+    }
+
+    /// Wakes and returns the idle partitions that have changed.
+    fn wake_changed(&mut self) -> Vec<(SessionPartition, PartitionFetchParams)> {
+        let changed = self.changes.take().into_iter().filter_map(|tp| {
+            let position = *self.positions.get(&(SessionTopic::Id(tp.topic_id), tp.partition))?;
+            self.wake(position).map(|cached| (cached.tp.clone(), cached.params))
+        });
+        changed.collect()
     }
 
     fn move_to_end(&mut self, tp: &SessionPartition) {
@@ -248,7 +271,7 @@ impl FetchSessionCache {
         self.evictions
     }
 
-    /// Applies a request to its session (`FetchManager.newContext`), and expands `requested` to all partitions to read.
+    /// Applies a request to its session (`FetchManager.newContext`), and expands `requested` to all partitions that are not idle.
     /// Each session epoch is accepted once, so a duplicate request has no effect.
     ///
     /// # Errors
@@ -287,6 +310,8 @@ impl FetchSessionCache {
         if is_cacheable && !self.make_room_for_bytes(&session, now) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
+        session.changes.on_request(now);
+        session.wake_changed();
         requested.clear();
         requested.extend(session.partitions.values().map(|cached| (cached.tp.clone(), cached.params)));
         if !is_cacheable {
@@ -314,6 +339,8 @@ impl FetchSessionCache {
             created: now,
             last_used: now,
             partitions: BTreeMap::new(),
+            idle: BTreeMap::new(),
+            changes: Arc::default(),
             positions: BTreeMap::new(),
             next_position: 0,
         };
@@ -344,8 +371,37 @@ impl FetchSessionCache {
         epoch: i32,
         result: impl IntoIterator<Item = (SessionPartition, Result<LastSent, ErrorCode>)>,
     ) -> Option<Vec<bool>> {
-        let session = self.sessions.get_mut(&session_id).filter(|session| session.epoch == epoch)?;
+        let session = self.current(session_id, epoch)?;
         Some(result.into_iter().map(|(tp, result)| session.update_response(&tp, result)).collect())
+    }
+
+    /// Returns where the watches of a session report, unless the session was removed or its epoch has advanced.
+    pub fn changes(&mut self, session_id: i32, epoch: i32) -> Option<Arc<ChangedReplicas>> {
+        self.current(session_id, epoch).map(|session| session.changes.clone())
+    }
+
+    /// Makes the next fetches skip each partition until its watch ends or a request names it. Does nothing if the
+    /// session was removed or its epoch has advanced.
+    pub fn set_idle(&mut self, session_id: i32, epoch: i32, watches: Vec<(SessionPartition, IdleWatch)>) {
+        let Some(session) = self.current(session_id, epoch) else { return };
+        for (tp, watch) in watches {
+            let found = session.positions.get(&tp).and_then(|position| session.partitions.remove_entry(position));
+            session.idle.extend(found.map(|(position, cached)| (position, (cached, watch))));
+        }
+    }
+
+    /// Returns the idle partitions that have changed, which the waiting fetch must now read too. Returns `None` if the
+    /// session was removed or its epoch has advanced.
+    pub fn wake_changed(
+        &mut self,
+        session_id: i32,
+        epoch: i32,
+    ) -> Option<Vec<(SessionPartition, PartitionFetchParams)>> {
+        self.current(session_id, epoch).map(Session::wake_changed)
+    }
+
+    fn current(&mut self, session_id: i32, epoch: i32) -> Option<&mut Session> {
+        self.sessions.get_mut(&session_id).filter(|session| session.epoch == epoch)
     }
 
     /// Closes a session if `owner` has it. Its fetcher sees the same error as after an eviction.

@@ -15,6 +15,7 @@ pub mod deletion;
 mod failure;
 pub mod fetching;
 pub mod flushing;
+pub mod idle;
 pub mod isr;
 pub mod moving;
 pub mod position;
@@ -70,6 +71,8 @@ struct Replica {
     state: PartitionState,
     log: TrackedLog,
     purgatory: Purgatory,
+    /// The fetch sessions that skip this replica until it changes.
+    watchers: Vec<idle::Watcher>,
     /// Notified when the low watermark may have advanced, or this replica may no longer be the leader.
     low_watermark_moved: Arc<Notify>,
     throttled: ThrottledRoles,
@@ -176,7 +179,8 @@ impl Partition {
         let stand_in = move || Replica::unavailable(id, &name, local);
         let changes = Arc::new(ChangeTracker::new(id, directory, context.clone()));
         let log = TrackedLog::new(log, Some(changes.clone()));
-        let replica = DiskLock::new(RANK, log.disk().clone(), Replica::new(id, state, log), stand_in);
+        let replica = DiskLock::new(RANK, log.disk().clone(), Replica::new(id, state, log), stand_in)
+            .with_release_hook(Replica::end_watches);
         let traffic = Arc::default();
         Arc::new(Self {
             id,
@@ -499,6 +503,7 @@ impl Replica {
             state,
             log,
             purgatory: Purgatory::new(id),
+            watchers: Vec::new(),
             low_watermark_moved: Arc::default(),
             throttled: ThrottledRoles::default(),
             truncations: 0,

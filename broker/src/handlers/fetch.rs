@@ -8,6 +8,7 @@
 //! stalled when the fetch completes.
 
 mod encoding;
+mod idle;
 mod selector;
 mod session;
 
@@ -22,6 +23,7 @@ use crate::{
     partition::{
         Partition, STALL_POLL_INTERVAL,
         fetching::{FetchAttempt, FetchLimits, INLINE_CHECK_BYTES_MAX, LogReadResult},
+        idle::ChangedReplicas,
         isr::FollowerFetch,
         purgatory::DelayedFetch,
         state::{FetchOrigin, FetchPosition, IsolationLevel},
@@ -29,7 +31,7 @@ use crate::{
 };
 use encoding::{empty, encode, partition};
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use metadata::image::TopicImage;
+use metadata::image::{Image, TopicImage};
 use protocol::{
     error_code::ErrorCode,
     fetch_response::{FetchedPartition, FetchedTopic, NodeEndpoint},
@@ -60,6 +62,8 @@ struct Fetch {
     services: Arc<Services>,
     context: RequestContext,
     session: FetchContext,
+    /// Set if the session may have idle partitions, which are not in `topics`.
+    changes: Option<Arc<ChangedReplicas>>,
     follower: Option<(BrokerId, BrokerEpoch)>,
     /// The brokers to which a leader may send this consumer.
     closer_brokers: Vec<BrokerId>,
@@ -146,7 +150,8 @@ fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchReque
     let results = fetch.read(FetchAttempt::First);
     let satisfied = results.is_final || results.available >= fetch.bytes_min;
     let skip_wait = buggify!("fetch-without-wait");
-    if satisfied || skip_wait || fetch.topics.is_empty() || fetch.deadline <= time::now() {
+    let is_empty = fetch.topics.is_empty() && fetch.changes.is_none();
+    if satisfied || skip_wait || is_empty || fetch.deadline <= time::now() {
         return HandlerResult::done_or_running(fetch.complete(results));
     }
     HandlerResult::Waiting(Box::pin(fetch.wait(results)))
@@ -203,6 +208,7 @@ impl Fetch {
         let mut fetch = Self {
             services: services.clone(),
             context: context.clone(),
+            changes: idle::changes(services, &session, follower),
             session,
             follower,
             closer_brokers: selector::closer_brokers(services, context, &image, rack),
@@ -217,6 +223,12 @@ impl Fetch {
             deadline: context.deadline_within(request.max_wait_ms),
             topics: Vec::new(),
         };
+        fetch.add(&image, requested);
+        fetch
+    }
+
+    /// Looks up partitions, and adds them to those to read.
+    fn add(&mut self, image: &Image, requested: Vec<(SessionPartition, PartitionFetchParams)>) {
         let mut requested = requested.into_iter().peekable();
         while let Some(((key, _), _)) = requested.peek() {
             let key = key.clone();
@@ -224,25 +236,24 @@ impl Fetch {
                 SessionTopic::Id(id) => TopicRef::Id(*id),
                 SessionTopic::Name(name) => TopicRef::Name(name),
             };
-            let found = match fetch.is_from_follower() {
-                true => found.find(&image),
-                false => found.find_authorized(context, AclOperation::Read, &image),
+            let found = match self.is_from_follower() {
+                true => found.find(image),
+                false => found.find_authorized(&self.context, AclOperation::Read, image),
             };
             let is_denied =
-                mutated!("client-fetches-as-follower", fetch.follower.is_some() && !fetch.is_from_follower(), false);
+                mutated!("client-fetches-as-follower", self.follower.is_some() && !self.is_from_follower(), false);
             let allowed = if is_denied { found.and(Err(ErrorCode::TopicAuthorizationFailed)) } else { found };
             let mut partitions = Vec::new();
             while let Some(((_, partition), params)) = requested.next_if(|((topic, _), _)| *topic == key) {
-                partitions.push(fetch.partition(partition, params, allowed));
+                partitions.push(self.partition(partition, params, allowed));
             }
             let (name, topic_id) = match (found, &key) {
                 (Ok(topic), _) => (topic.name.to_string(), topic.id),
                 (Err(_), SessionTopic::Id(id)) => (String::new(), *id),
                 (Err(_), SessionTopic::Name(name)) => (name.to_string(), TopicId::ZERO),
             };
-            fetch.topics.push(TopicFetch { key, name, topic_id, partitions });
+            self.topics.push(TopicFetch { key, name, topic_id, partitions });
         }
-        fetch
     }
 
     fn partition(
@@ -317,7 +328,7 @@ impl Fetch {
     }
 
     /// Waits for `min_bytes` or the deadline. A new high watermark also completes a follower fetch, after a delay.
-    async fn wait(self, mut results: ReadResults) -> ResponseAction {
+    async fn wait(mut self, mut results: ReadResults) -> ResponseAction {
         let mut is_repeated = false;
         loop {
             if results.is_uncached {
@@ -340,8 +351,12 @@ impl Fetch {
             }
             let until =
                 if results.is_stalled { self.deadline.min(time::now() + STALL_POLL_INTERVAL) } else { self.deadline };
-            let is_woken = time::timeout_at(until, wait.ready()).await.is_ok() || results.is_stalled;
-            let notified = is_woken && time::now() < self.deadline;
+            let is_woken = time::timeout_at(until, self.woken(&wait)).await.is_ok() || results.is_stalled;
+            if is_woken && self.follower.is_some() {
+                // Produce requests that have already arrived then share this response.
+                task::yield_now().await;
+            }
+            let notified = self.add_changed() && is_woken && time::now() < self.deadline;
             results = self.read(FetchAttempt::Delayed);
             if !notified || self.is_satisfied(&results) {
                 return self.complete(results).await;
@@ -479,6 +494,7 @@ impl Fetch {
         let Some((session_id, sent)) = self.update_session(&results) else {
             return encode(&self.context, empty(&self.context, ErrorCode::InvalidFetchSessionEpoch, 0));
         };
+        self.set_idle(&results, &sent);
         let image = self.services.metadata.image();
         let mut leaders = CurrentLeaders::new(self.services.view(&image, &self.context));
         let mut response = empty(&self.context, ErrorCode::None, results.bytes);

@@ -325,6 +325,20 @@ impl FollowerProgress {
         });
     }
 
+    /// Returns whether the follower's last recorded fetch reported the same state as this one.
+    pub fn has_recorded(&self, fetch: &FollowerFetch) -> bool {
+        let recorded = self.follower(fetch.follower).and_then(|follower| follower.progress);
+        recorded.map(|recorded| (recorded.log_end_offset, recorded.log_start_offset, recorded.broker_epoch))
+            == Some((fetch.fetch_offset, fetch.log_start_offset, fetch.broker_epoch))
+    }
+
+    /// Records that a follower was at the leader's log end offset at the time `at`. Ignores other brokers.
+    pub fn on_caught_up(&mut self, follower: BrokerId, at: MonotonicMillis) {
+        if let Some(follower) = self.followers.iter_mut().find(|known| known.broker_id == follower) {
+            follower.caught_up_at = follower.caught_up_at.max(Some(at));
+        }
+    }
+
     /// Returns the upper bound of the high watermark: the lowest log end offset among the maximal ISR and the caught-up
     /// followers that are eligible to join it (`Partition.maybeIncrementLeaderHW`).
     ///

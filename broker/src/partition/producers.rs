@@ -14,6 +14,13 @@ use runtime::task::JoinHandle;
 use std::sync::Arc;
 use storage::{LogError, ProducerState};
 
+impl super::Replica {
+    /// See [`Partition::needs_producer_state`].
+    pub(super) fn needs_producer_state(&self) -> bool {
+        self.producers_seeded != Some(self.truncations) && self.log.needs_producer_state()
+    }
+}
+
 impl Partition {
     /// Returns the leader's producer state as of `offset`. The state is empty if that offset cannot be committed yet,
     /// because a batch that may still be truncated must not count as appended.
@@ -41,8 +48,7 @@ impl Partition {
 
     /// Returns whether the log is empty, has no producer state, and has not been seeded since its last truncation.
     pub fn needs_producer_state(&self) -> bool {
-        let replica = self.replica.lock();
-        replica.producers_seeded != Some(replica.truncations) && replica.log.needs_producer_state()
+        self.replica.lock().needs_producer_state()
     }
 
     /// Seeds the empty log with the preceding producer state, unless `position` is stale. Returns the sync to await

@@ -154,6 +154,15 @@ impl Purgatory {
         }
     }
 
+    /// Frees the memory that ended requests have left behind.
+    pub(super) fn shrink(&mut self) {
+        self.followers.retain(|(fetch, _)| fetch.strong_count() > 0);
+        self.followers.shrink_to_fit();
+        if self.produces.is_empty() {
+            self.produces = BTreeMap::new();
+        }
+    }
+
     fn purge_fetches(&mut self) {
         if self.followers.len() + self.consumers.len() >= self.purge_at {
             self.followers.retain(|(fetch, _)| fetch.strong_count() > 0);

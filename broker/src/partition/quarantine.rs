@@ -56,15 +56,21 @@ enum QuarantineError {
     Log(#[from] LogError),
 }
 
+impl Replica {
+    /// See [`Partition::fetch_pause`].
+    pub(super) fn fetch_pause(&self) -> Option<Duration> {
+        if self.is_flushing {
+            return Some(FLUSH_PAUSE);
+        }
+        (self.quarantine == QuarantineState::Copying || self.is_truncating).then_some(COPY_PAUSE)
+    }
+}
+
 impl Partition {
     /// Returns how long the follower must wait before it fetches, if at all. It must not report records as replicated
     /// during a flush, and its log is about to be truncated during a quarantine.
     pub fn fetch_pause(&self) -> Option<Duration> {
-        let replica = self.replica.lock();
-        if replica.is_flushing {
-            return Some(FLUSH_PAUSE);
-        }
-        (replica.quarantine == QuarantineState::Copying || replica.is_truncating).then_some(COPY_PAUSE)
+        self.replica.lock().fetch_pause()
     }
 
     /// Returns whether a truncation to `to` must wait for the removed records to be quarantined, and starts the copy if

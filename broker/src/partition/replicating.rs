@@ -92,24 +92,30 @@ impl TruncationView<'_> {
     }
 }
 
-impl Partition {
-    /// Returns the position of the next fetch, or `None` unless this replica is a follower in `leader_epoch`.
-    pub fn follower_position(&self, leader_epoch: LeaderEpoch) -> Option<FollowerPosition> {
-        let replica = self.replica.lock();
+impl super::Replica {
+    /// See [`Partition::follower_position`].
+    pub(super) fn follower_position(&self, leader_epoch: LeaderEpoch) -> Option<FollowerPosition> {
         let is_follower =
-            matches!(replica.state.role(), ReplicaRole::Follower) && replica.state.leader_epoch() == leader_epoch;
-        let fetch_offset = fetch_offset(&replica);
-        let is_refetch = replica.log.first_gap().is_some() || batch_to_confirm(&replica).is_some();
+            matches!(self.state.role(), ReplicaRole::Follower) && self.state.leader_epoch() == leader_epoch;
+        let fetch_offset = fetch_offset(self);
+        let is_refetch = self.log.first_gap().is_some() || batch_to_confirm(self).is_some();
         is_follower.then(|| FollowerPosition {
             leader_epoch,
             fetch_offset,
             last_fetched_epoch: match is_refetch {
-                true => replica.log.epoch_for(fetch_offset.plus(-1)),
-                false => replica.log.latest_epoch(),
+                true => self.log.epoch_for(fetch_offset.plus(-1)),
+                false => self.log.latest_epoch(),
             },
-            log_start_offset: replica.state.log_start_offset(),
-            high_watermark: replica.state.high_watermark(),
+            log_start_offset: self.state.log_start_offset(),
+            high_watermark: self.state.high_watermark(),
         })
+    }
+}
+
+impl Partition {
+    /// Returns the position of the next fetch, or `None` unless this replica is a follower in `leader_epoch`.
+    pub fn follower_position(&self, leader_epoch: LeaderEpoch) -> Option<FollowerPosition> {
+        self.replica.lock().follower_position(leader_epoch)
     }
 
     /// Checks the log after the leader had the fetch offset but did not know the last fetched epoch. If that epoch is

@@ -5,6 +5,7 @@
 
 mod deletion;
 mod flushed;
+mod idle;
 mod invariants;
 mod read_replica;
 

@@ -2,6 +2,7 @@
 //! replication rules.
 
 mod cluster;
+mod idle;
 mod quarantine;
 mod read_committed;
 mod transactions;

@@ -10,20 +10,23 @@
 //! ```
 
 mod batching;
+mod partitions;
 mod producers;
 mod request;
 
+pub use partitions::FetcherPartitions;
+
 use super::session::{FetchRequestData, FetchSessionHandler};
 use super::truncation;
+use crate::partition::Partition;
 use crate::partition::context::{ReplicaContext, monotonic_now};
 use crate::partition::flushing::PendingFlush;
 use crate::partition::isr::BrokerLookup;
 use crate::partition::replicating::{LeaderData, ReplicationResult};
 use crate::partition::state::{EpochEnd, FollowerPosition, Truncation};
-use crate::partition::{Partition, STALL_POLL_INTERVAL};
-use crate::throttle::Throttle;
 use client::{ClientError, Connection, ConnectionOptions, PendingResponse};
 use futures_util::future::join_all;
+use partitions::Visit;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use protocol::messages::{
@@ -35,21 +38,13 @@ use protocol::messages::{
 };
 use protocol::record_batch::BatchHeader;
 use request::{forgotten, topics};
-use runtime::sync::{Lock, Notify};
 use runtime::time::{self, Instant};
 use runtime::{buggify, rand, reachable, sometimes};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Lock rank of a fetcher's partition map. A partition lock may be acquired under it.
-const RANK: u8 = 8;
-
 /// The initial backoff after an error. It doubles with each further error, up to `replica.fetch.backoff.ms`.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
-
-/// How long a throttled partition is excluded from fetches before the throttle is checked again.
-const THROTTLE_DELAY: Duration = Duration::from_millis(100);
 
 /// How long an in-flight fetch may still take before it is cancelled to include a new partition.
 const POLL_GRACE: Duration = Duration::from_millis(5);
@@ -81,123 +76,6 @@ pub struct FetcherConfig {
     pub socket_timeout: Duration,
 }
 
-/// The partitions assigned to one fetcher, with the fetch state of each.
-pub struct FetcherPartitions {
-    partitions: Lock<BTreeMap<TopicPartition, FetchState>>,
-    changed: Notify,
-    additions: batching::AdditionBatcher,
-}
-
-#[derive(Clone)]
-struct FetchState {
-    partition: Arc<Partition>,
-    leader_epoch: LeaderEpoch,
-    /// The number of consecutive errors.
-    failures: u32,
-    not_before: Option<Instant>,
-    /// The initial value of `not_before`, which only [`batching`] sets.
-    batched_until: Option<Instant>,
-    /// Whether the log had reached the leader's high watermark after the last response.
-    caught_up: bool,
-}
-
-impl FetchState {
-    /// Returns the position to fetch from now, unless the partition is delayed.
-    fn position(&mut self, is_throttle_exceeded: bool, now: Instant) -> Option<FollowerPosition> {
-        if is_throttle_exceeded && !self.caught_up && self.partition.is_throttled_follower() {
-            reachable!("a follower is throttled");
-            self.not_before = Some(now + THROTTLE_DELAY);
-        }
-        // A flush or quarantine that a previous fetcher started must finish first.
-        if let Some(backoff) = self.partition.fetch_pause() {
-            self.not_before = Some(now + backoff);
-        }
-        let is_due = self.not_before.is_none_or(|not_before| not_before <= now);
-        is_due.then(|| self.partition.follower_position(self.leader_epoch))?
-    }
-}
-
-impl Default for FetcherPartitions {
-    fn default() -> Self {
-        Self { partitions: Lock::new(RANK, BTreeMap::new()), changed: Notify::new(), additions: Default::default() }
-    }
-}
-
-impl FetcherPartitions {
-    /// Starts fetching a partition in the given leader epoch.
-    pub fn add(&self, partition: Arc<Partition>, leader_epoch: LeaderEpoch) {
-        let partitions = self.partitions.lock().len();
-        let not_before = self.additions.first_fetch(time::now(), is_new(&partition, leader_epoch), partitions);
-        let state = FetchState {
-            partition,
-            leader_epoch,
-            failures: 0,
-            not_before,
-            batched_until: not_before,
-            caught_up: false,
-        };
-        self.partitions.lock().insert(state.partition.id(), state);
-        self.changed.notify_one();
-    }
-
-    /// Stops fetching a partition.
-    pub fn remove(&self, partition: &TopicPartition) {
-        self.partitions.lock().remove(partition);
-    }
-
-    /// Returns whether the fetcher has no partitions.
-    pub fn is_empty(&self) -> bool {
-        self.partitions.lock().is_empty()
-    }
-
-    /// Returns the fetch position of each partition that is not delayed, and the time at which the first delay ends.
-    ///
-    /// While the throttle is exceeded, a throttled replica that has not caught up is delayed
-    /// (`ReplicaFetcherThread.shouldFollowerThrottle`).
-    fn positions(&self, throttle: &Throttle) -> (BTreeMap<TopicPartition, FollowerPosition>, Option<Instant>) {
-        let now = time::now();
-        let mut next: Option<Instant> = None;
-        let mut positions = BTreeMap::new();
-        let exceeded = throttle.is_exceeded(monotonic_now());
-        for (tp, state) in self.partitions.lock().iter_mut() {
-            let partition = state.partition.clone();
-            let position = partition.unless_stalled(|| state.position(exceeded, now)).unwrap_or_else(|| {
-                state.not_before = Some(now + STALL_POLL_INTERVAL);
-                None
-            });
-            positions.extend(position.map(|position| (*tp, position)));
-            next = next.into_iter().chain(state.not_before.filter(|not_before| *not_before > now)).min();
-        }
-        (positions, next)
-    }
-
-    /// Returns the earliest due time, possibly past, of the partitions that the in-flight fetch is missing.
-    fn next_addition_due(&self, session: &FetchSessionHandler) -> Option<Instant> {
-        let partitions = self.partitions.lock();
-        let added = partitions.iter().filter(|(tp, state)| {
-            let sent = session.last_sent(tp).map(|sent| sent.leader_epoch);
-            let is_new = state.not_before == state.batched_until && sent != Some(state.leader_epoch);
-            let position = || state.partition.follower_position(state.leader_epoch);
-            is_new && state.partition.unless_stalled(position).flatten().is_some()
-        });
-        added.map(|(_, state)| state.batched_until.unwrap_or(Instant::from_nanos(0))).min()
-    }
-
-    /// Returns the partition if it is still followed in this leader epoch.
-    fn current(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch) -> Option<Arc<Partition>> {
-        let partitions = self.partitions.lock();
-        let state = partitions.get(tp).filter(|state| state.leader_epoch == leader_epoch)?;
-        Some(state.partition.clone())
-    }
-
-    fn change(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, change: impl FnOnce(&mut FetchState)) {
-        let mut partitions = self.partitions.lock();
-        if let Some(state) = partitions.get_mut(tp).filter(|state| state.leader_epoch == leader_epoch) {
-            change(state);
-        }
-    }
-}
-
 /// The task that replicates partitions from one leader (`ReplicaFetcherThread`).
 pub struct Fetcher {
     leader: BrokerId,
@@ -206,6 +84,8 @@ pub struct Fetcher {
     followed: Arc<FetcherPartitions>,
     connection: Option<Connection>,
     session: FetchSessionHandler,
+    /// The broker epoch of the last request.
+    broker_epoch: BrokerEpoch,
     /// The number of consecutive connection errors.
     failures: u32,
     cancelled_at: Option<Instant>,
@@ -246,15 +126,27 @@ impl Fetcher {
         config: Arc<FetcherConfig>,
         followed: Arc<FetcherPartitions>,
     ) -> Self {
-        let session = FetchSessionHandler::default();
-        Self { leader, context, config, followed, connection: None, session, failures: 0, cancelled_at: None }
+        let (session, broker_epoch) = (FetchSessionHandler::default(), BrokerEpoch::UNKNOWN);
+        Self {
+            leader,
+            context,
+            config,
+            followed,
+            connection: None,
+            session,
+            broker_epoch,
+            failures: 0,
+            cancelled_at: None,
+        }
     }
 
     /// Runs the fetch loop until the task is aborted.
     pub async fn run(mut self) {
+        self.followed.activate_all();
         loop {
-            let (positions, next) = self.followed.positions(&self.context.throttles.followers);
-            if positions.is_empty() {
+            let Visit { positions, next_due: next } =
+                self.followed.visit(&mut self.session, &self.context.throttles.followers);
+            if self.session.is_empty() {
                 self.wait_until(next).await;
                 continue;
             }
@@ -264,7 +156,7 @@ impl Fetcher {
             let wait = next.map_or(self.config.wait_max, |next| (next - time::now()).min(self.config.wait_max));
             let unseeded = self.unseeded_replicas(&positions);
             let polled = match unseeded.is_empty() {
-                true => self.poll(positions, wait).await,
+                true => self.poll(wait).await,
                 false => self.seed_producers(unseeded).await.map(|()| FetchOutcome::Postponed),
             };
             match polled {
@@ -289,20 +181,21 @@ impl Fetcher {
     /// Waits until a partition is added or `instant` is reached.
     async fn wait_until(&self, instant: Option<Instant>) {
         match instant {
-            None => self.followed.changed.notified().await,
+            None => self.followed.added.notified().await,
             Some(instant) => {
-                let _ = time::timeout_at(instant, self.followed.changed.notified()).await;
+                let _ = time::timeout_at(instant, self.followed.added.notified()).await;
             }
         }
     }
 
-    async fn poll(
-        &mut self,
-        positions: BTreeMap<TopicPartition, FollowerPosition>,
-        wait: Duration,
-    ) -> Result<FetchOutcome, FetchFailure> {
+    async fn poll(&mut self, wait: Duration) -> Result<FetchOutcome, FetchFailure> {
         let connection = self.connection().await?;
-        let session = self.session.request(positions);
+        let broker_epoch = self.context.image.broker_epoch(self.context.local).unwrap_or(BrokerEpoch::UNKNOWN);
+        // The leader needs the epoch for each partition's ISR changes, and does not read the idle ones.
+        if std::mem::replace(&mut self.broker_epoch, broker_epoch) != broker_epoch {
+            self.session.reset();
+        }
+        let session = self.session.request();
         let request = self.request(&session, wait);
         let version = connection.version_of::<FetchRequest>()?;
         let response = connection.submit(version, &request, wait + self.config.socket_timeout)?;
@@ -354,9 +247,8 @@ impl Fetcher {
     }
 
     fn request(&self, session: &FetchRequestData, wait: Duration) -> FetchRequest {
-        let broker_epoch = self.context.image.broker_epoch(self.context.local).unwrap_or(BrokerEpoch::UNKNOWN);
         let replica =
-            ReplicaState::default().with_replica_id(self.context.local.into()).with_replica_epoch(broker_epoch.0);
+            ReplicaState::default().with_replica_id(self.context.local.into()).with_replica_epoch(self.broker_epoch.0);
         FetchRequest::default()
             .with_replica_state(replica)
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
@@ -375,7 +267,7 @@ impl Fetcher {
         if !self.session.on_response(error, response.session_id) {
             tracing::debug!(leader = self.leader.0, %error, "leader rejected replica fetch");
             sometimes!(error == ErrorCode::FetchSessionIdNotFound, "a leader has lost a follower's fetch session");
-            let _ = time::timeout(BACKOFF_MIN, self.followed.changed.notified()).await;
+            let _ = time::timeout(BACKOFF_MIN, self.followed.added.notified()).await;
             return;
         }
         let (mut flushes, mut settled) = (Vec::new(), Vec::new());
@@ -386,15 +278,12 @@ impl Fetcher {
                     topic_id: TopicId(topic.topic_id),
                     partition: PartitionIndex(data.partition_index),
                 };
-                let Some(sent) = self.session.last_sent(&tp).copied() else { continue };
+                let Some(sent) = self.session.position(&tp).copied() else { continue };
                 let Some(partition) = self.followed.current(&tp, sent.leader_epoch) else { continue };
                 match process_partition(&partition, &sent, data) {
                     FetchStep::Done(copied) => {
                         let end = partition.status().log_end_offset;
-                        self.followed.change(&tp, sent.leader_epoch, |state| {
-                            state.failures = 0;
-                            state.caught_up = Offset(data.high_watermark) <= end;
-                        });
+                        self.followed.on_success(&tp, sent.leader_epoch, Offset(data.high_watermark) <= end);
                         self.charge_throttle(&partition, data);
                         flushes.extend(copied.flush);
                         settled.extend(copied.pending_sync);
@@ -500,12 +389,7 @@ impl Fetcher {
         tracing::debug!(partition = %tp, leader = self.leader.0, %error, "partition fetch failed: backing off");
         sometimes!(error == ErrorCode::FencedLeaderEpoch, "a follower was fenced by its leader");
         sometimes!(error == ErrorCode::UnknownLeaderEpoch, "a follower had a newer leader epoch than its leader");
-        let partitions = self.followed.partitions.lock().len();
-        self.followed.change(tp, leader_epoch, |state| {
-            let due = time::now() + backoff(state.failures, self.config.backoff_max);
-            state.not_before = Some(batching::retry(due, is_new(&state.partition, leader_epoch), partitions));
-            state.failures = state.failures.saturating_add(1);
-        });
+        self.followed.on_failure(tp, leader_epoch, self.config.backoff_max);
     }
 }
 
@@ -574,12 +458,6 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
         })
     };
     done.map_or_else(FetchStep::Retry, FetchStep::Done)
-}
-
-/// Returns whether a partition is empty and in its first leader epoch.
-fn is_new(partition: &Partition, leader_epoch: LeaderEpoch) -> bool {
-    leader_epoch == LeaderEpoch(0)
-        && partition.unless_stalled(|| partition.status().log_end_offset) == Some(Offset::ZERO)
 }
 
 fn backoff(failures: u32, max: Duration) -> Duration {

@@ -7,7 +7,7 @@
 use crate::partition::state::FollowerPosition;
 use protocol::error_code::ErrorCode;
 use protocol::ids::TopicPartition;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The session id and epoch of a fetch request (`FetchMetadata`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,35 +33,59 @@ pub struct FetchRequestData {
 #[derive(Clone, Debug)]
 pub struct FetchSessionHandler {
     metadata: FetchMetadata,
-    /// The position last sent to the leader for each partition in the session.
-    last_sent: BTreeMap<TopicPartition, FollowerPosition>,
+    positions: BTreeMap<TopicPartition, FollowerPosition>,
+    /// The partitions that were added, moved or removed since the last request.
+    unsent: BTreeSet<TopicPartition>,
 }
 
 const INITIAL: FetchMetadata = FetchMetadata { session_id: 0, session_epoch: 0 };
 
 impl Default for FetchSessionHandler {
     fn default() -> Self {
-        Self { metadata: INITIAL, last_sent: BTreeMap::new() }
+        Self { metadata: INITIAL, positions: BTreeMap::new(), unsent: BTreeSet::new() }
     }
 }
 
 #[instrumentation::mutate]
 impl FetchSessionHandler {
-    /// Builds the next request, after which the session contains exactly `wanted`.
-    pub fn request(&mut self, wanted: BTreeMap<TopicPartition, FollowerPosition>) -> FetchRequestData {
-        let metadata = self.metadata;
-        let is_new = metadata.session_epoch == INITIAL.session_epoch;
-        let changed =
-            |(tp, position): &(&TopicPartition, &FollowerPosition)| is_new || self.last_sent.get(tp) != Some(position);
-        let to_send = wanted.iter().filter(changed).map(|(tp, position)| (*tp, *position)).collect();
-        let forgotten = self.last_sent.keys().filter(|tp| !is_new && !wanted.contains_key(tp)).copied().collect();
-        self.last_sent = wanted;
-        FetchRequestData { metadata, to_send, forgotten }
+    /// Sets the position from which the next requests fetch a partition, or removes the partition. Returns whether no
+    /// request has had that change yet.
+    pub fn update(&mut self, tp: TopicPartition, position: Option<FollowerPosition>) -> bool {
+        let before = match position {
+            Some(position) => self.positions.insert(tp, position),
+            None => self.positions.remove(&tp),
+        };
+        if before != position {
+            self.unsent.insert(tp);
+        }
+        self.unsent.contains(&tp)
     }
 
-    /// Returns the position of a partition as of the last request, whether that request or an earlier one listed it.
-    pub fn last_sent(&self, tp: &TopicPartition) -> Option<&FollowerPosition> {
-        self.last_sent.get(tp)
+    /// Returns whether there is no partition to fetch.
+    pub fn is_empty(&self) -> bool {
+        self.positions.is_empty()
+    }
+
+    /// Builds the next request. Unless it starts a session, its cost depends only on the changes since the last one.
+    pub fn request(&mut self) -> FetchRequestData {
+        let unsent = std::mem::take(&mut self.unsent);
+        let mut request = FetchRequestData { metadata: self.metadata, to_send: Vec::new(), forgotten: Vec::new() };
+        if self.metadata.session_epoch == INITIAL.session_epoch {
+            request.to_send.extend(self.positions.iter().map(|(tp, position)| (*tp, *position)));
+            return request;
+        }
+        for tp in unsent {
+            match self.positions.get(&tp) {
+                Some(position) => request.to_send.push((tp, *position)),
+                None => request.forgotten.push(tp),
+            }
+        }
+        request
+    }
+
+    /// Returns the position of a partition. Until the next update, it is the one that a response refers to.
+    pub fn position(&self, tp: &TopicPartition) -> Option<&FollowerPosition> {
+        self.positions.get(tp)
     }
 
     /// Handles the top-level error and session id of a response. Returns whether its partitions may be processed. After
@@ -89,7 +113,7 @@ impl FetchSessionHandler {
 
     /// Resets the session after a lost response, when it is unknown whether the leader advanced the session epoch.
     pub fn reset(&mut self) {
-        *self = Self::default();
+        self.metadata = INITIAL;
     }
 }
 
@@ -114,7 +138,11 @@ mod tests {
     }
 
     fn check<const N: usize>(session: &mut FetchSessionHandler, positions: [(i32, i64); N]) -> String {
-        let request = session.request(wanted(positions));
+        let wanted = wanted(positions);
+        for tp in (0..3).map(partition) {
+            session.update(tp, wanted.get(&tp).copied());
+        }
+        let request = session.request();
         let to_send: Vec<_> =
             request.to_send.iter().map(|(tp, position)| (tp.partition.0, position.fetch_offset.0)).collect();
         let forgotten: Vec<_> = request.forgotten.iter().map(|tp| tp.partition.0).collect();
@@ -130,6 +158,24 @@ mod tests {
         insta::assert_snapshot!(check(&mut session, [(0, 6), (1, 7)]), @"session 77 epoch 1  named [(0, 6)]  forgotten []");
         assert!(session.on_response(ErrorCode::None, 77));
         insta::assert_snapshot!(check(&mut session, [(0, 6), (2, 0)]), @"session 77 epoch 2  named [(2, 0)]  forgotten [1]");
+    }
+
+    #[test]
+    fn full_fetch_includes_partitions_without_update() {
+        let mut session = FetchSessionHandler::default();
+        check(&mut session, [(0, 5), (1, 7)]);
+        session.on_response(ErrorCode::None, 77);
+        assert_eq!(session.request().to_send, []);
+        session.reset();
+        assert_eq!(session.request().to_send, Vec::from_iter(wanted([(0, 5), (1, 7)])));
+    }
+
+    #[test]
+    fn position_is_unsent_until_next_request() {
+        let (mut session, (tp, position)) = (FetchSessionHandler::default(), wanted([(0, 5)]).pop_first().unwrap());
+        assert!(session.update(tp, Some(position)) && session.update(tp, Some(position)));
+        session.request();
+        assert!(!session.update(tp, Some(position)));
     }
 
     #[test]

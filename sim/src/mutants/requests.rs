@@ -73,6 +73,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 20,
     },
     Mutant {
+        name: "idle-partition-never-wakes",
+        source: "KIP-227",
+        about: "a fetch session skips a partition for ever once it has been idle",
+        expected: &["settles", "progress_under_minority_fault", "truncation_converges"],
+        seeds_max: 20,
+    },
+    Mutant {
         name: "fetch-response-by-position",
         source: "KIP-227",
         about: "a consumer's fetch response omits empty partitions and attributes records to the wrong partitions",

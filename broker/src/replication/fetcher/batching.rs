@@ -1,8 +1,8 @@
 //! Batches the first fetches of new partitions when a fetcher has many partitions.
 //!
-//! The cost of a fetch on both brokers grows with its number of partitions. One fetch for each of thousands of new
-//! partitions would take CPU time away from the creation of their logs. A partition that has records, or is past its
-//! first leader epoch, is never delayed.
+//! A new partition cancels the waiting fetch, and the full fetch that follows lists every partition. One for each of
+//! thousands of new partitions would take CPU time away from the creation of their logs. A partition that has records,
+//! or is past its first leader epoch, is never delayed.
 
 use runtime::time::Instant;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -8,7 +8,6 @@ use futures_util::future::join_all;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{Offset, TopicPartition};
 use protocol::internal::{ProducerSnapshotRequest, ProducerSnapshotResponse};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::ProducerState;
 
@@ -19,7 +18,7 @@ impl Fetcher {
     /// Returns up to [`IN_FLIGHT_MAX`] replicas that need the leader's producer state before they fetch.
     pub(super) fn unseeded_replicas(
         &self,
-        positions: &BTreeMap<TopicPartition, FollowerPosition>,
+        positions: &[(TopicPartition, FollowerPosition)],
     ) -> Vec<(Arc<Partition>, FollowerPosition)> {
         positions
             .iter()

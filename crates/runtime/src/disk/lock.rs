@@ -28,6 +28,7 @@ pub struct DiskLock<T> {
     is_replaced: AtomicBool,
     stand_in: OnceLock<Box<Lock<T>>>,
     new_stand_in: Box<dyn Fn() -> T + Send + Sync>,
+    before_release: fn(&mut T),
 }
 
 impl<T> DiskLock<T> {
@@ -40,7 +41,14 @@ impl<T> DiskLock<T> {
             is_replaced: AtomicBool::new(false),
             stand_in: OnceLock::new(),
             new_stand_in: Box::new(new_stand_in),
+            before_release: |_| {},
         }
+    }
+
+    /// Makes every holder of the lock call `hook` with the value before it releases the lock, so that the hook sees
+    /// each change.
+    pub fn with_release_hook(self, hook: fn(&mut T)) -> Self {
+        Self { before_release: hook, ..self }
     }
 
     /// Acquires the lock of the value or of its stand-in.
@@ -49,7 +57,7 @@ impl<T> DiskLock<T> {
         if !self.is_replaced.load(Ordering::Acquire)
             && let Some(value) = self.value.lock_unless(|| self.gives_up())
         {
-            return value;
+            return value.with_release_hook(self.before_release);
         }
         if self.disk.lock().has_timed_out() {
             self.is_replaced.store(true, Ordering::Release);

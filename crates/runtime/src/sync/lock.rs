@@ -56,6 +56,7 @@ impl Drop for WakeWaiter<'_> {
 pub struct LockGuard<'a, T> {
     rank: u8,
     value: MutexGuard<'a, T>,
+    before_release: Option<fn(&mut T)>,
     /// Dropped after `value`.
     _wake: WakeWaiter<'a>,
     _fatal: PanicGuard,
@@ -121,7 +122,13 @@ impl<T> Lock<T> {
             let taken_at = Location::caller();
             HELD.with_borrow_mut(|held| held.push((self.rank, taken_at)));
         }
-        LockGuard { rank: self.rank, value, _wake: WakeWaiter(&self.waiters), _fatal: PanicGuard::new() }
+        LockGuard {
+            rank: self.rank,
+            value,
+            before_release: None,
+            _wake: WakeWaiter(&self.waiters),
+            _fatal: PanicGuard::new(),
+        }
     }
 
     /// Returns the value without locking, since the mutable borrow is exclusive.
@@ -163,8 +170,19 @@ fn check_order(rank: u8, wanted_at: &Location<'_>) {
     }
 }
 
+impl<T> LockGuard<'_, T> {
+    /// Makes the guard call `hook` with the value before it releases the lock, unless the thread is panicking.
+    pub(crate) fn with_release_hook(mut self, hook: fn(&mut T)) -> Self {
+        self.before_release = Some(hook);
+        self
+    }
+}
+
 impl<T> Drop for LockGuard<'_, T> {
     fn drop(&mut self) {
+        if let Some(hook) = self.before_release.filter(|_| !std::thread::panicking()) {
+            hook(&mut self.value);
+        }
         if cfg!(debug_assertions) {
             // The thread-local may already be destroyed at thread exit, when the lock order no longer matters.
             let _ = HELD.try_with(|held| {

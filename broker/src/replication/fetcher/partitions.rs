@@ -1,0 +1,202 @@
+//! The partitions of one replica fetcher, and which of them its next fetch must visit.
+//!
+//! A partition whose position the leader already has becomes idle, and is not visited until its replica or its fetch
+//! state changes (`broker/src/partition/idle.rs`).
+
+use super::batching::{self, AdditionBatcher};
+use crate::partition::context::monotonic_now;
+use crate::partition::idle::{ChangedReplicas, IdleCondition, IdleWatch};
+use crate::partition::state::FollowerPosition;
+use crate::partition::{Partition, STALL_POLL_INTERVAL};
+use crate::replication::session::FetchSessionHandler;
+use crate::throttle::Throttle;
+use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
+use runtime::reachable;
+use runtime::sync::{Lock, Notify};
+use runtime::time::{self, Instant};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Lock rank of a fetcher's partition map. A partition lock may be acquired under it.
+const RANK: u8 = 8;
+
+/// How long a throttled partition is excluded from fetches before the throttle is checked again.
+const THROTTLE_DELAY: Duration = Duration::from_millis(100);
+
+/// The partitions assigned to one fetcher, with the fetch state of each.
+pub struct FetcherPartitions {
+    partitions: Lock<PartitionMap>,
+    /// Notified when a partition is added.
+    pub(super) added: Notify,
+    additions: AdditionBatcher,
+    changes: Arc<ChangedReplicas>,
+}
+
+#[derive(Default)]
+struct PartitionMap {
+    states: BTreeMap<TopicPartition, FetchState>,
+    /// The partitions that are not idle, and those that were removed since the last visit.
+    active: BTreeSet<TopicPartition>,
+}
+
+struct FetchState {
+    partition: Arc<Partition>,
+    leader_epoch: LeaderEpoch,
+    /// The number of consecutive errors.
+    failures: u32,
+    not_before: Option<Instant>,
+    /// The initial value of `not_before`, which only [`batching`] sets.
+    batched_until: Option<Instant>,
+    /// Whether the log had reached the leader's high watermark after the last response.
+    caught_up: bool,
+    watch: Option<IdleWatch>,
+}
+
+/// The result of visiting the partitions that are not idle.
+#[derive(Default)]
+pub(super) struct Visit {
+    /// The positions of those that are due, and have not become idle.
+    pub(super) positions: Vec<(TopicPartition, FollowerPosition)>,
+    /// The time at which the first delay of a partition ends.
+    pub(super) next_due: Option<Instant>,
+}
+
+impl FetchState {
+    /// Returns the position to fetch from now, unless the partition is delayed.
+    fn position(&mut self, is_throttle_exceeded: bool, now: Instant) -> Option<FollowerPosition> {
+        if is_throttle_exceeded && !self.caught_up && self.partition.is_throttled_follower() {
+            reachable!("a follower is throttled");
+            self.not_before = Some(now + THROTTLE_DELAY);
+        }
+        // A flush or quarantine that a previous fetcher started must finish first.
+        if let Some(backoff) = self.partition.fetch_pause() {
+            self.not_before = Some(now + backoff);
+        }
+        let is_due = self.not_before.is_none_or(|not_before| not_before <= now);
+        is_due.then(|| self.partition.follower_position(self.leader_epoch))?
+    }
+}
+
+impl Default for FetcherPartitions {
+    fn default() -> Self {
+        let partitions = Lock::new(RANK, PartitionMap::default());
+        Self { partitions, added: Notify::new(), additions: AdditionBatcher::default(), changes: Arc::default() }
+    }
+}
+
+impl FetcherPartitions {
+    /// Starts fetching a partition in the given leader epoch.
+    pub fn add(&self, partition: Arc<Partition>, leader_epoch: LeaderEpoch) {
+        let (tp, partitions) = (partition.id(), self.partitions.lock().states.len());
+        let not_before = self.additions.first_fetch(time::now(), is_new(&partition, leader_epoch), partitions);
+        let state = FetchState {
+            partition,
+            leader_epoch,
+            failures: 0,
+            not_before,
+            batched_until: not_before,
+            caught_up: false,
+            watch: None,
+        };
+        let mut partitions = self.partitions.lock();
+        partitions.states.insert(tp, state);
+        partitions.active.insert(tp);
+        self.added.notify_one();
+    }
+
+    /// Stops fetching a partition.
+    pub fn remove(&self, tp: &TopicPartition) {
+        let mut partitions = self.partitions.lock();
+        partitions.states.remove(tp);
+        partitions.active.insert(*tp);
+    }
+
+    /// Returns whether the fetcher has no partitions.
+    pub fn is_empty(&self) -> bool {
+        self.partitions.lock().states.is_empty()
+    }
+
+    /// Makes the next visit include every partition, for a session that has none.
+    pub(super) fn activate_all(&self) {
+        let PartitionMap { states, active } = &mut *self.partitions.lock();
+        active.extend(states.keys());
+    }
+
+    /// Gives `session` the position of each partition that is not idle, and removes those that are delayed.
+    ///
+    /// While the throttle is exceeded, a throttled replica that has not caught up is delayed
+    /// (`ReplicaFetcherThread.shouldFollowerThrottle`).
+    pub(super) fn visit(&self, session: &mut FetchSessionHandler, throttle: &Throttle) -> Visit {
+        let (now, exceeded, mut visit) = (time::now(), throttle.is_exceeded(monotonic_now()), Visit::default());
+        let PartitionMap { states, active } = &mut *self.partitions.lock();
+        active.extend(self.changes.take());
+        active.retain(|tp| {
+            let Some(state) = states.get_mut(tp) else {
+                session.update(*tp, None);
+                return false;
+            };
+            let partition = state.partition.clone();
+            let position = partition.unless_stalled(|| state.position(exceeded, now)).unwrap_or_else(|| {
+                state.not_before = Some(now + STALL_POLL_INTERVAL);
+                None
+            });
+            let due = state.not_before.filter(|not_before| *not_before > now);
+            visit.next_due = visit.next_due.into_iter().chain(due).min();
+            let is_unsent = session.update(*tp, position);
+            let unchanged = position.filter(|_| !is_unsent && state.caught_up);
+            state.watch = unchanged.and_then(|at| partition.watch(IdleCondition::Follower(at), &self.changes));
+            visit.positions.extend(position.filter(|_| state.watch.is_none()).map(|position| (*tp, position)));
+            state.watch.is_none()
+        });
+        visit
+    }
+
+    /// Returns the earliest due time, possibly past, of the partitions that the in-flight fetch is missing.
+    pub(super) fn next_addition_due(&self, session: &FetchSessionHandler) -> Option<Instant> {
+        let PartitionMap { states, active } = &*self.partitions.lock();
+        let added = active.iter().filter_map(|tp| states.get_key_value(tp)).filter(|(tp, state)| {
+            let sent = session.position(tp).map(|sent| sent.leader_epoch);
+            let is_new = state.not_before == state.batched_until && sent != Some(state.leader_epoch);
+            let position = || state.partition.follower_position(state.leader_epoch);
+            is_new && state.partition.unless_stalled(position).flatten().is_some()
+        });
+        added.map(|(_, state)| state.batched_until.unwrap_or(Instant::from_nanos(0))).min()
+    }
+
+    /// Returns the partition if it is still followed in this leader epoch.
+    pub(super) fn current(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch) -> Option<Arc<Partition>> {
+        let partitions = self.partitions.lock();
+        let state = partitions.states.get(tp).filter(|state| state.leader_epoch == leader_epoch)?;
+        Some(state.partition.clone())
+    }
+
+    /// Records a response without an error, after which the log has `caught_up` with the leader's high watermark or not.
+    pub(super) fn on_success(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, caught_up: bool) {
+        self.change(tp, leader_epoch, |state| (state.failures, state.caught_up) = (0, caught_up));
+    }
+
+    /// Excludes a partition from the next fetches, with an exponential backoff of at most `backoff_max`.
+    pub(super) fn on_failure(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, backoff_max: Duration) {
+        let partitions = self.partitions.lock().states.len();
+        self.change(tp, leader_epoch, |state| {
+            let due = time::now() + super::backoff(state.failures, backoff_max);
+            state.not_before = Some(batching::retry(due, is_new(&state.partition, leader_epoch), partitions));
+            state.failures = state.failures.saturating_add(1);
+        });
+    }
+
+    fn change(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, change: impl FnOnce(&mut FetchState)) {
+        let PartitionMap { states, active } = &mut *self.partitions.lock();
+        if let Some(state) = states.get_mut(tp).filter(|state| state.leader_epoch == leader_epoch) {
+            change(state);
+            active.insert(*tp);
+        }
+    }
+}
+
+/// Returns whether a partition is empty and in its first leader epoch.
+fn is_new(partition: &Partition, leader_epoch: LeaderEpoch) -> bool {
+    leader_epoch == LeaderEpoch(0)
+        && partition.unless_stalled(|| partition.status().log_end_offset) == Some(Offset::ZERO)
+}
