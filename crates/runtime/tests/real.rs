@@ -62,6 +62,25 @@ fn send_transfers_file_larger_than_socket_buffer_between_other_slices() {
 }
 
 #[test]
+fn send_keeps_order_when_only_some_small_file_slices_are_copied() {
+    let scratch = tempfile::tempdir().unwrap();
+    block_on_real(async {
+        let file = Disk::real(scratch.path()).unwrap().open("log", OpenMode::CreateNew).unwrap();
+        let contents: Vec<u8> = (0..1 << 20).map(|index| (index / 7 % 251) as u8).collect();
+        file.append(&contents).unwrap();
+        let (mut body, mut position) = (Vec::new(), 0);
+        for length in [1, 5_000, 20_000, 8_192, 300].repeat(20) {
+            body.push(BodySlice::File(FileSlice { file: file.clone(), position, length }));
+            position += length;
+        }
+        let (mut client, mut server) = pair().await;
+        let sending = task::spawn("sender", async move { server.send(&[], &body).await });
+        assert!(read_to_end(&mut client).await.unwrap() == contents[..position as usize]);
+        sending.await.unwrap().unwrap();
+    });
+}
+
+#[test]
 fn send_fails_when_file_is_shorter_than_slice() {
     let scratch = tempfile::tempdir().unwrap();
     block_on_real(async {
