@@ -70,7 +70,6 @@ mod remove_raft_voter;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod sync_group;
-mod topic_configs;
 mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
@@ -86,6 +85,7 @@ use crate::{
     lifecycle::BrokerLifecycle,
     metadata_cache::MetadataCache,
     replica_manager::ReplicaManager,
+    topic_configs::TopicConfigCache,
     transaction_coordinator::{
         TransactionCoordinator,
         markers::{MarkerSender, MarkerWriter},
@@ -105,7 +105,6 @@ use requests::{
 };
 use runtime::sync::Lock;
 use std::{collections::BTreeSet, sync::Arc};
-use topic_configs::TopicConfigCache;
 use tracing::Instrument;
 use view::ClusterView;
 

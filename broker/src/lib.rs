@@ -28,6 +28,7 @@ mod lifecycle;
 mod metadata_cache;
 mod report;
 mod server;
+mod topic_configs;
 
 pub use config::{BrokerConfig, ListenerConfig, ServerConfig};
 pub use failure::{BrokerFailure, METADATA_CHECKPOINT};

@@ -27,8 +27,9 @@ use crate::partition::{
     Partition, UpdateResult,
     config::{ReplicaConfig, ThrottledRoles, log_config},
 };
+use crate::topic_configs::TopicConfigCache;
+use metadata::config::Properties;
 use metadata::config::effective::{ConfigLayers, broker_long};
-use metadata::config::{Properties, TopicConfig};
 use metadata::image::{Image, PartitionImage};
 use metadata::record::ConfigResource;
 use protocol::ids::{
@@ -179,6 +180,7 @@ struct Moves {
 pub struct ReplicaManager {
     context: Arc<ReplicaContext>,
     properties: Arc<Properties>,
+    topic_configs: TopicConfigCache,
     incarnation_id: IncarnationId,
     directories: Vec<LogDirectory>,
     /// The log directories that were unusable at startup.
@@ -287,7 +289,7 @@ impl ReplicaManager {
     }
 
     /// Reconciles one partition with the metadata: creates, updates or removes the local replica.
-    fn reconcile(self: &Arc<Self>, image: &Image, tp: TopicPartition, reconfigured: &ConfigChanges) {
+    fn reconcile(self: &Arc<Self>, image: &Arc<Image>, tp: TopicPartition, reconfigured: &ConfigChanges) {
         let state = image.partition(tp).filter(|state| state.replicas.contains(&self.context.local));
         let (Some(state), Some(topic)) = (state, image.topic(tp.topic_id)) else {
             self.remove(image, tp);
@@ -392,8 +394,8 @@ impl ReplicaManager {
         self.context.throttles.moves.set_rate(rate("replica.alter.log.dirs.io.max.bytes.per.second"));
     }
 
-    fn replica_config(&self, image: &Image, partition: &Partition) -> ReplicaConfig {
-        let config = TopicConfig::resolve(image, &self.properties, partition.topic());
+    fn replica_config(&self, image: &Arc<Image>, partition: &Partition) -> ReplicaConfig {
+        let config = self.topic_configs.get(image, partition.topic());
         let (index, local) = (partition.id().partition, self.context.local);
         let throttled = ThrottledRoles {
             leader: config.leader_throttled_replicas.contains(index, local),

@@ -1,17 +1,19 @@
 //! A cache of resolved topic configurations, valid for one metadata image.
 //!
-//! It never changes a configuration. Produce reads it for every batch, so a lookup must be cheap: resolving a topic
-//! reads about thirty keys.
+//! It never changes a configuration. Produce reads it for every batch, and the replica manager for every replica
+//! that it creates or loads, so a lookup must be cheap: resolving a topic reads about thirty keys.
 
 use metadata::{
     config::{Properties, TopicConfig},
-    image::{Image, TopicImage},
+    image::Image,
 };
-use protocol::ids::TopicId;
 use runtime::sync::Lock;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
-/// The rank of the cache's lock, which is never held together with another lock.
+/// The rank of the cache's lock, under which no other lock is taken.
 const RANK: u8 = 57;
 
 /// The configurations of the topics that were looked up since the last metadata change.
@@ -22,8 +24,8 @@ pub struct TopicConfigCache {
 
 #[derive(Default)]
 struct Resolved {
-    image: Arc<Image>,
-    by_topic: BTreeMap<TopicId, Arc<TopicConfig>>,
+    image: Weak<Image>,
+    by_topic: BTreeMap<Arc<str>, Arc<TopicConfig>>,
 }
 
 impl TopicConfigCache {
@@ -33,15 +35,15 @@ impl TopicConfigCache {
     }
 
     /// Returns the effective configuration of a topic in `image`.
-    pub fn get(&self, image: &Arc<Image>, topic: &TopicImage) -> Arc<TopicConfig> {
+    pub fn get(&self, image: &Arc<Image>, topic: &Arc<str>) -> Arc<TopicConfig> {
         let mut resolved = self.resolved.lock();
-        if !Arc::ptr_eq(&resolved.image, image) {
-            *resolved = Resolved { image: image.clone(), by_topic: BTreeMap::new() };
+        if resolved.image.as_ptr() != Arc::as_ptr(image) {
+            *resolved = Resolved { image: Arc::downgrade(image), by_topic: BTreeMap::new() };
         }
         let config = resolved
             .by_topic
-            .entry(topic.id)
-            .or_insert_with(|| Arc::new(TopicConfig::resolve(image, &self.properties, &topic.name)));
+            .entry(topic.clone())
+            .or_insert_with(|| Arc::new(TopicConfig::resolve(image, &self.properties, topic)));
         config.clone()
     }
 }

@@ -284,7 +284,7 @@ async fn validate(
 ) -> Result<(Arc<Partition>, BytesMut, BatchHeader), Rejection> {
     let topic = image.topic(tp.topic_id).ok_or(Rejection::Code(ErrorCode::UnknownTopicOrPartition))?;
     let replica = locate::replica_even_if_stalled(services, topic, tp.partition).map_err(Rejection::Code)?;
-    let config = services.topic_configs.get(image, topic);
+    let config = services.topic_configs.get(image, &topic.name);
     let (records, header) = validator.validate(records, config).await?;
     // Offsets and leader epoch are assigned in place if nothing else references the request buffer; otherwise in a
     // copy.

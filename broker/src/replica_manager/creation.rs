@@ -13,7 +13,6 @@ use super::{HostedPartition, LogDirectory, OpenFailure, ReplicaManager, ReplicaM
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::wall_now;
-use metadata::config::TopicConfig;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, PartitionIndex, TopicPartition};
 use runtime::disk::{Disk, DiskWork};
@@ -232,7 +231,7 @@ impl ReplicaManager {
         let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, state));
         let disk = &self.directories[dir_index].disk;
         self.make_room_for_repair(tp, dir_index).await?;
-        let config = log_config(&TopicConfig::resolve(&image, &self.properties, topic));
+        let config = log_config(&self.topic_configs.get(&image, topic));
         let permit = self.directories[dir_index].creations.acquire().await;
         // The checkpoint entries of a log that could not be opened remain valid while that log exists.
         let cleared = match has_log(disk, name).await {

@@ -24,6 +24,7 @@ use crate::partition::context::{
     CurrentImage, PendingRepairs, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, wall_now,
 };
 use crate::throttle::Throttles;
+use crate::topic_configs::TopicConfigCache;
 use futures_util::stream::{self, StreamExt};
 use metadata::config::{Properties, TopicConfig};
 use metadata::image::Image;
@@ -177,6 +178,7 @@ impl ReplicaManager {
         sometimes!(proof.is_some(), "a broker starts with proof of a clean shutdown");
         let partitions = Self {
             context,
+            topic_configs: TopicConfigCache::new(config.properties.clone()),
             properties: config.properties,
             incarnation_id: config.incarnation_id,
             directories: opened.into_iter().map(|opened| opened.directory).collect(),
@@ -324,6 +326,8 @@ async fn load_logs(
 ) -> Result<Vec<(String, PartitionIndex)>, LogError> {
     let disk = &opened.directory.disk;
     let mut checkpoints = opened.directory.checkpoints.lock().await;
+    // The broker defaults apply until the metadata provides the topic configuration.
+    let defaults = log_config(&TopicConfig::resolve(&Image::default(), &config.properties, ""));
     let mut loading = Vec::new();
     for (name, kind) in directory::list(disk)? {
         match kind {
@@ -338,12 +342,12 @@ async fn load_logs(
                 let start = checkpoints.log_starts.get(&topic, partition);
                 let high_watermark = checkpoints.high_watermarks.get(&topic, partition);
                 let cleaned = checkpoints.first_dirty_offsets.get(&topic, partition);
-                let (config, context, disk) = (config.clone(), context.clone(), disk.clone());
+                let (defaults, context, disk) = (defaults.clone(), context.clone(), disk.clone());
                 loading.push(async move {
                     let path = name.clone();
                     let location = LogLocation { name, topic, partition, number };
                     let opened = task::spawn("log-loading", async move {
-                        let log = open_log(&config.properties, &disk, &location, recovery, (start, cleaned)).await;
+                        let log = open_log(&defaults, &disk, &location, recovery, (start, cleaned)).await;
                         log.map(|log| location.to_partition(log, high_watermark, context))
                             .map_err(|error| (location.name, is_clean, error))
                     });
@@ -508,19 +512,17 @@ impl LogLocation {
 }
 
 async fn open_log(
-    properties: &Properties,
+    defaults: &LogConfig,
     disk: &Disk,
     location: &LogLocation,
     recovery: RecoveryMode,
     (start, cleaned): (Option<Offset>, Option<Offset>),
 ) -> Result<Log, LogError> {
-    // The broker defaults apply until the metadata provides the topic configuration.
-    let defaults = log_config(&TopicConfig::resolve(&Image::default(), properties, &location.topic));
     let start_state = (recovery, start.unwrap_or(Offset::ZERO));
     // A compacted log has offset gaps, whether this broker or Kafka compacted it.
     let opened = LogConfig { compacts: defaults.compacts || cleaned.is_some(), ..defaults.clone() };
     let mut log = Log::open_from(disk, &location.name, opened, start_state, wall_now()).await?;
-    log.set_config(defaults);
+    log.set_config(defaults.clone());
     if let Some(cleaned) = cleaned {
         log.set_first_dirty_offset(cleaned);
     }

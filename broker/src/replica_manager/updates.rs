@@ -39,7 +39,7 @@ impl ReplicaManager {
         let removed = changes.topics_removed.values().flat_map(|topic| {
             topic.partitions().map(|(partition, _)| TopicPartition { topic_id: topic.id, partition })
         });
-        self.update_each(removed, Self::remove);
+        self.update_each(removed, |this, image, tp| this.remove(image, tp));
         let reconfigured = Arc::new(ConfigChanges::new(&changes.configs, self.context.local));
         if reconfigured.all_topics {
             self.configure_throttles(image);
@@ -67,7 +67,7 @@ impl ReplicaManager {
         self.resume_moves(image);
         let stray: Vec<_> = self.replicas.lock().unclaimed.keys().copied().collect();
         sometimes!(!stray.is_empty(), "broker found a log that is not assigned to it");
-        self.update_each(stray, Self::quarantine_if_stray);
+        self.update_each(stray, |this, image, tp| this.quarantine_if_stray(image, tp));
     }
 
     /// Quarantines a log from before the start that the metadata does not assign to this broker. It is never used again
@@ -127,7 +127,7 @@ impl ReplicaManager {
     fn update_each(
         self: &Arc<Self>,
         partitions: impl IntoIterator<Item = TopicPartition>,
-        update: impl Fn(&Arc<Self>, &Image, TopicPartition) + Send + Sync + 'static,
+        update: impl Fn(&Arc<Self>, &Arc<Image>, TopicPartition) + Send + Sync + 'static,
     ) {
         let update = Arc::new(update);
         let job = |tp| -> BlockingJob {
@@ -138,7 +138,7 @@ impl ReplicaManager {
     }
 
     /// Calls `update` with the latest image, unless the partition's replica is or must be deferred.
-    pub(super) fn update_or_defer(self: &Arc<Self>, tp: TopicPartition, update: impl FnOnce(&Image)) {
+    pub(super) fn update_or_defer(self: &Arc<Self>, tp: TopicPartition, update: impl FnOnce(&Arc<Image>)) {
         let mut replicas = self.replicas.lock();
         if replicas.deferred.contains(&tp) {
             return;
