@@ -224,9 +224,10 @@ impl Session {
     /// Records a partition's response state, and returns whether the response must include it
     /// (`CachedPartition.maybeUpdateResponseData`).
     ///
-    /// It is always included if the follower's high watermark lags: the follower may have discarded an earlier
-    /// response.
+    /// It is always included if the follower's high watermark or log start offset lags: the follower may have
+    /// discarded an earlier response, or cancelled its fetch.
     fn update_response(&mut self, tp: &SessionPartition, result: Result<LastSent, ErrorCode>) -> bool {
+        let is_follower = self.is_privileged();
         let Some(cached) = self.positions.get(tp).and_then(|position| self.partitions.get_mut(position)) else {
             return false;
         };
@@ -235,7 +236,8 @@ impl Session {
             return true;
         };
         let current = Some((high_watermark, log_start_offset));
-        let is_behind = cached.params.high_watermark < high_watermark.0;
+        let is_behind = cached.params.high_watermark < high_watermark.0
+            || is_follower && cached.params.log_start_offset < log_start_offset.0;
         let changed = cached.last_sent != current;
         cached.last_sent = current;
         if has_more {
@@ -439,7 +441,7 @@ impl FetchSessionCache {
     }
 
     /// Removes a follower's sessions except the most recently used: a follower has one fetcher per leader, and abandons
-    /// a session with each connection. The most recent one may be live, because an abandoned request also creates a
+    /// a session when a connection fails. The most recent one may be live, because an abandoned request also creates a
     /// session when its wait ends.
     fn remove_abandoned(&mut self, follower: &SessionOwner) {
         let owned = self.sessions.iter().filter(|(_, session)| session.owner == *follower);

@@ -107,6 +107,19 @@ fn response_includes_partition_when_log_start_offset_changes() {
 }
 
 #[test]
+fn response_repeats_log_start_offset_until_follower_reports_it() {
+    for is_follower in [true, false] {
+        let mut sessions = FetchSessionCache::new(10);
+        let id = open_session(&mut sessions, is_follower, 1, NOW);
+        let moved = no_records(0).map(|result| LastSent { log_start_offset: Offset(2), ..result });
+        for (epoch, is_sent) in [(1, true), (2, is_follower)] {
+            incremental(&mut sessions, (id, epoch), &[], &[]).expect("the session epoch matches");
+            assert_eq!(sessions.filter_response(id, epoch + 1, [(tp(0), moved)]), Some(vec![is_sent]));
+        }
+    }
+}
+
+#[test]
 fn response_includes_partition_on_each_error_and_once_after_it_clears() {
     let mut sessions = FetchSessionCache::new(10);
     let id = open_session(&mut sessions, false, 1, NOW);

@@ -76,8 +76,12 @@ impl ChangedReplicas {
 
     /// Waits until [`Self::take`] has something to return.
     pub async fn ready(&self) {
-        while self.partitions.lock().is_empty() {
-            self.added.notified().await;
+        loop {
+            let added = self.added.notified();
+            if !self.partitions.lock().is_empty() {
+                return;
+            }
+            added.await;
         }
     }
 
@@ -92,7 +96,8 @@ impl ChangedReplicas {
 
     fn add(&self, tp: TopicPartition) {
         self.partitions.lock().push(tp);
-        self.added.notify_one();
+        // A cancelled fetch may still be waiting beside its successor.
+        self.added.notify_waiters();
     }
 }
 

@@ -210,7 +210,7 @@ impl Fetcher {
         if matches!(polled, FetchOutcome::Cancelled) {
             // Responses are ordered, so the next request on this connection would wait behind the long poll.
             self.connection = None;
-            self.session.reset();
+            self.session.on_cancelled();
             self.cancelled_at = Some(time::now());
         }
         Ok(polled)
@@ -232,7 +232,9 @@ impl Fetcher {
         if let Some(connection) = self.connection.as_ref().filter(|connection| !connection.is_closed()) {
             return Ok(connection.clone());
         }
-        self.session.reset();
+        if self.connection.take().is_some() {
+            self.session.reset();
+        }
         let image = self.context.image.get();
         let route = self.config.brokers.route(&image, self.leader, &format!("fetcher-{}", self.leader));
         let (address, options) = route.ok_or(FetchFailure::NoAddress(self.leader))?;

@@ -1,8 +1,7 @@
 //! Pure. The follower side of an incremental fetch session: after the first fetch, a request lists only the partitions
 //! that changed (KIP-227).
 //!
-//! This module does not look at the records of a response. Driven by [`super::fetcher`], with one session per
-//! connection.
+//! This module does not look at the records of a response. Driven by [`super::fetcher`].
 
 use crate::partition::state::FollowerPosition;
 use protocol::error_code::ErrorCode;
@@ -111,6 +110,13 @@ impl FetchSessionHandler {
         }
     }
 
+    /// Continues the session without the response to its last request, which the leader has almost certainly received.
+    /// If it has not, it rejects the next one. It repeats whatever the follower's position shows to be missing. Kafka
+    /// never cancels a fetch.
+    pub fn on_cancelled(&mut self) {
+        self.on_response(ErrorCode::None, self.metadata.session_id);
+    }
+
     /// Resets the session after a lost response, when it is unknown whether the leader advanced the session epoch.
     pub fn reset(&mut self) {
         self.metadata = INITIAL;
@@ -168,6 +174,18 @@ mod tests {
         assert_eq!(session.request().to_send, []);
         session.reset();
         assert_eq!(session.request().to_send, Vec::from_iter(wanted([(0, 5), (1, 7)])));
+    }
+
+    #[test]
+    fn session_continues_after_cancellation_only_when_it_exists() {
+        let mut session = FetchSessionHandler::default();
+        check(&mut session, [(0, 5)]);
+        session.on_cancelled();
+        assert_eq!(check(&mut session, [(0, 5)]), "session 0 epoch 0  named [(0, 5)]  forgotten []");
+        session.on_response(ErrorCode::None, 77);
+        check(&mut session, [(0, 6)]);
+        session.on_cancelled();
+        assert_eq!(check(&mut session, [(0, 6), (1, 0)]), "session 77 epoch 2  named [(1, 0)]  forgotten []");
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Batches the first fetches of new partitions when a fetcher has many partitions.
 //!
-//! A new partition cancels the waiting fetch, and the full fetch that follows lists every partition. One for each of
-//! thousands of new partitions would take CPU time away from the creation of their logs. A partition that has records,
-//! or is past its first leader epoch, is never delayed.
+//! A new partition cancels the waiting fetch, and the next fetch needs a new connection and reads every partition that
+//! is not idle yet. One for each of thousands of new partitions would take CPU time away from the creation of their
+//! logs. A partition that has records, or is past its first leader epoch, is never delayed.
 
 use runtime::time::Instant;
 use std::sync::atomic::{AtomicU64, Ordering};
