@@ -22,8 +22,9 @@ use std::{
 const NODES: usize = 3;
 const TOPIC_PARTITIONS_MAX: usize = 1_000;
 /// The time for background work to end, and then the time over which idle CPU is averaged, both times `--scale`.
+/// The second includes one checkpoint of the recovery points.
 const SETTLING_TIME: Duration = Duration::from_secs(10);
-const IDLE_TIME: Duration = Duration::from_secs(30);
+const IDLE_TIME: Duration = Duration::from_secs(60);
 
 const METHOD: &str = "Each figure is from one run on three nodes. Every partition has three replicas and a record. \
     Creation lasts until every partition has acknowledged that record with acks=all, which needs no sync to disk. \
