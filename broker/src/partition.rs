@@ -576,4 +576,4 @@ impl PendingElection {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

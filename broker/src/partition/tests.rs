@@ -16,6 +16,7 @@ use super::state::{FetchOrigin, FetchPosition, FollowerPosition, IsolationLevel}
 use super::*;
 use crate::throttle::Throttles;
 use futures_util::FutureExt;
+pub(crate) use idle::following;
 use metadata::config::Properties;
 use metadata::delta::Delta;
 use metadata::image::Image;
@@ -194,7 +195,7 @@ where
     simulation::run(seed, options, test)
 }
 
-fn run<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + Send + 'static) {
+pub(crate) fn run<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + Send + 'static) {
     simulate(1, SimOptions::default(), test).result.expect("the test passes in the simulation");
 }
 

@@ -26,7 +26,7 @@ use crate::partition::replicating::{LeaderData, ReplicationResult};
 use crate::partition::state::{EpochEnd, FollowerPosition, Truncation};
 use client::{ClientError, Connection, ConnectionOptions, PendingResponse};
 use futures_util::future::join_all;
-use partitions::Visit;
+use partitions::{FetcherId, Visit};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use protocol::messages::{
@@ -82,6 +82,7 @@ pub struct Fetcher {
     context: Arc<ReplicaContext>,
     config: Arc<FetcherConfig>,
     followed: Arc<FetcherPartitions>,
+    id: FetcherId,
     connection: Option<Connection>,
     session: FetchSessionHandler,
     /// The broker epoch of the last request.
@@ -119,7 +120,7 @@ enum FetchStep {
 }
 
 impl Fetcher {
-    /// Creates a fetcher for `leader`. It connects at the first fetch.
+    /// Creates a fetcher for `leader`, which replaces any other of these partitions. It connects at the first fetch.
     pub fn new(
         leader: BrokerId,
         context: Arc<ReplicaContext>,
@@ -131,6 +132,7 @@ impl Fetcher {
             leader,
             context,
             config,
+            id: followed.take_over(),
             followed,
             connection: None,
             session,
@@ -140,12 +142,11 @@ impl Fetcher {
         }
     }
 
-    /// Runs the fetch loop until the task is aborted.
+    /// Runs the fetch loop until the task is aborted, or another fetcher has replaced this one.
     pub async fn run(mut self) {
-        self.followed.activate_all();
-        loop {
-            let Visit { positions, next_due: next } =
-                self.followed.visit(&mut self.session, &self.context.throttles.followers);
+        while let Some(Visit { positions, next_due: next }) =
+            self.followed.visit(self.id, &mut self.session, &self.context.throttles.followers)
+        {
             if self.session.is_empty() {
                 self.wait_until(next).await;
                 continue;

@@ -4,6 +4,13 @@ use super::*;
 use crate::partition::idle::{ChangedReplicas, IdleCondition, IdleWatch};
 use crate::partition::replicating::LeaderData;
 
+/// Returns an empty replica on broker 2 that follows broker 1 in leader epoch 0.
+pub(crate) async fn following() -> (Arc<Partition>, Arc<ReplicaContext>) {
+    let fixture = Fixture::new(2).await;
+    fixture.update(1, 0, 0, &[1, 2]);
+    (fixture.partition, fixture.context)
+}
+
 /// Sends a follower's fetch to the leader, and tries to skip its repetitions.
 fn fetch_and_watch(fixture: &Fixture, at: (i32, i64, i64), changes: &Arc<ChangedReplicas>) -> Option<IdleWatch> {
     let (position, reader @ FetchOrigin::Follower(fetch)) = follower_at(at.0, at.1, Some(at.2)) else { unreachable!() };

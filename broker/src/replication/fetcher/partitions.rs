@@ -38,7 +38,13 @@ struct PartitionMap {
     states: BTreeMap<TopicPartition, FetchState>,
     /// The partitions that are not idle, and those that were removed since the last visit.
     active: BTreeSet<TopicPartition>,
+    /// The only fetcher that may visit the partitions, because they are idle with respect to its session.
+    owner: FetcherId,
 }
+
+/// Tells a fetcher from those that it has replaced, which run on until they next wait.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct FetcherId(u64);
 
 struct FetchState {
     partition: Arc<Partition>,
@@ -117,19 +123,30 @@ impl FetcherPartitions {
         self.partitions.lock().states.is_empty()
     }
 
-    /// Makes the next visit include every partition, for a session that has none.
-    pub(super) fn activate_all(&self) {
-        let PartitionMap { states, active } = &mut *self.partitions.lock();
+    /// Gives the partitions to a new fetcher, whose first visit includes all of them.
+    pub(super) fn take_over(&self) -> FetcherId {
+        let PartitionMap { states, active, owner } = &mut *self.partitions.lock();
         active.extend(states.keys());
+        owner.0 += 1;
+        *owner
     }
 
-    /// Gives `session` the position of each partition that is not idle, and removes those that are delayed.
+    /// Gives `session` the position of each partition that is not idle, and removes those that are delayed. Returns
+    /// `None` if another fetcher has taken over.
     ///
     /// While the throttle is exceeded, a throttled replica that has not caught up is delayed
     /// (`ReplicaFetcherThread.shouldFollowerThrottle`).
-    pub(super) fn visit(&self, session: &mut FetchSessionHandler, throttle: &Throttle) -> Visit {
+    pub(super) fn visit(
+        &self,
+        fetcher: FetcherId,
+        session: &mut FetchSessionHandler,
+        throttle: &Throttle,
+    ) -> Option<Visit> {
         let (now, exceeded, mut visit) = (time::now(), throttle.is_exceeded(monotonic_now()), Visit::default());
-        let PartitionMap { states, active } = &mut *self.partitions.lock();
+        let PartitionMap { states, active, owner } = &mut *self.partitions.lock();
+        if fetcher != *owner {
+            return None;
+        }
         active.extend(self.changes.take());
         active.retain(|tp| {
             let Some(state) = states.get_mut(tp) else {
@@ -149,12 +166,12 @@ impl FetcherPartitions {
             visit.positions.extend(position.filter(|_| state.watch.is_none()).map(|position| (*tp, position)));
             state.watch.is_none()
         });
-        visit
+        Some(visit)
     }
 
     /// Returns the earliest due time, possibly past, of the partitions that the in-flight fetch is missing.
     pub(super) fn next_addition_due(&self, session: &FetchSessionHandler) -> Option<Instant> {
-        let PartitionMap { states, active } = &*self.partitions.lock();
+        let PartitionMap { states, active, .. } = &*self.partitions.lock();
         let added = active.iter().filter_map(|tp| states.get_key_value(tp)).filter(|(tp, state)| {
             let sent = session.position(tp).map(|sent| sent.leader_epoch);
             let is_new = state.not_before == state.batched_until && sent != Some(state.leader_epoch);
@@ -187,7 +204,7 @@ impl FetcherPartitions {
     }
 
     fn change(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, change: impl FnOnce(&mut FetchState)) {
-        let PartitionMap { states, active } = &mut *self.partitions.lock();
+        let PartitionMap { states, active, .. } = &mut *self.partitions.lock();
         if let Some(state) = states.get_mut(tp).filter(|state| state.leader_epoch == leader_epoch) {
             change(state);
             active.insert(*tp);
@@ -199,4 +216,46 @@ impl FetcherPartitions {
 fn is_new(partition: &Partition, leader_epoch: LeaderEpoch) -> bool {
     leader_epoch == LeaderEpoch(0)
         && partition.unless_stalled(|| partition.status().log_end_offset) == Some(Offset::ZERO)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partition::tests::{following, run};
+
+    #[test]
+    fn partition_is_visited_until_session_has_its_position_and_it_has_caught_up() {
+        run(|| async {
+            let ((partition, context), followed) = (following().await, FetcherPartitions::default());
+            let (fetcher, mut session) = (followed.take_over(), FetchSessionHandler::default());
+            let mut visited = || {
+                let visit = followed.visit(fetcher, &mut session, &context.throttles.followers).unwrap();
+                session.request();
+                (visit.positions.len(), session.is_empty())
+            };
+            followed.add(partition.clone(), LeaderEpoch(0));
+            assert_eq!([visited(), visited()], [(1, false); 2]);
+            followed.on_success(&partition.id(), LeaderEpoch(0), true);
+            assert_eq!([visited(), visited()], [(0, false); 2]);
+            partition.stop();
+            assert_eq!(visited(), (0, true));
+        });
+    }
+
+    #[test]
+    fn replaced_fetcher_cannot_hide_partition_from_its_successor() {
+        run(|| async {
+            let ((partition, context), followed) = (following().await, FetcherPartitions::default());
+            let visit = |fetcher, session: &mut _| followed.visit(fetcher, session, &context.throttles.followers);
+            followed.add(partition.clone(), LeaderEpoch(0));
+            let (old, mut old_session) = (followed.take_over(), FetchSessionHandler::default());
+            visit(old, &mut old_session);
+            old_session.request();
+            followed.on_success(&partition.id(), LeaderEpoch(0), true);
+            let (new, mut new_session) = (followed.take_over(), FetchSessionHandler::default());
+            visit(old, &mut old_session);
+            visit(new, &mut new_session);
+            assert!(new_session.position(&partition.id()).is_some());
+        });
+    }
 }
