@@ -129,7 +129,13 @@ impl RealReadHalf {
         let bytes_max = wanted.map_or(READ_BYTES_MAX, |wanted| wanted.get().min(READ_BYTES_MAX));
         loop {
             crate::task::yield_if_time_slice_expired().await;
-            // Allocates only once the socket is readable, so that an idle connection holds no buffer.
+            // An idle connection holds no buffer: it gives up an empty one, and allocates once the socket is readable.
+            if buffer.is_empty() && self.0.try_io(Interest::READABLE, || Ok(())).is_err() {
+                let unused = std::mem::take(buffer);
+                if (1..=2 * READ_BYTES).contains(&unused.capacity()) {
+                    SPARE_BUFFER.set(unused);
+                }
+            }
             self.0.readable().await?;
             if is_low_priority() {
                 crate::task::yield_to_cheap_work().await;
@@ -143,14 +149,7 @@ impl RealReadHalf {
                 buffer.reserve(READ_BYTES);
             }
             match self.try_read(buffer, bytes_max) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    if buffer.is_empty() {
-                        let unused = std::mem::take(buffer);
-                        if unused.capacity() <= 2 * READ_BYTES {
-                            SPARE_BUFFER.set(unused);
-                        }
-                    }
-                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 result => return result,
             }
         }
@@ -248,18 +247,14 @@ impl RealWriteHalf {
             return self.copy_file(slice).await;
         }
         let (mut position, end) = (slice.position, slice.position + slice.length);
-        let mut cached_to = position;
         while position < end {
-            if position == cached_to {
-                self.0.writable().await?;
-                cached_to = end.min(position + SENDFILE_BYTES);
-                let piece = FileSlice { file: slice.file.clone(), position, length: cached_to - position };
-                // On a page cache miss, `sendfile` would block the async thread.
-                if !piece.seems_cached() {
-                    piece.load(crate::disk::DiskWork::Read).await?;
-                }
+            let count = (end - position).min(SENDFILE_BYTES) as usize;
+            self.0.writable().await?;
+            let piece = FileSlice { file: slice.file.clone(), position, length: count as u64 };
+            // On a page cache miss, `sendfile` would block the async thread.
+            if !piece.seems_cached() {
+                piece.load(crate::disk::DiskWork::Read).await?;
             }
-            let count = (cached_to - position) as usize;
             let sent = self
                 .when_writable(|socket| {
                     let mut offset = position;
