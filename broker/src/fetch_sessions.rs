@@ -29,9 +29,9 @@ const EVICTION_MS: u64 = 120_000;
 const BYTES_MAX: usize = 128 << 20;
 /// The memory of a cached partition without its topic's name: its entries in two maps, whose nodes may be half empty.
 const PARTITION_BYTES: usize = 2 * (size_of::<(u64, CachedPartition)>() + size_of::<(SessionPartition, u64)>());
-/// Abandoned sessions up to this size stay until the slot limit evicts them. Larger ones would reach [`BYTES_MAX`]
-/// long before that.
-const SMALL_SESSION_PARTITIONS_MAX: usize = 200;
+/// The idle time after which a session is removed even if the cache has room. Its connection has been closed by then,
+/// with the default `connections.max.idle.ms`. Kafka keeps it until it needs the slot.
+const EXPIRY_MS: u64 = 600_000;
 
 /// A topic in a session, identified by id or by name. A session uses one form for its whole lifetime (KIP-516).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -351,7 +351,8 @@ impl FetchSessionCache {
             session.put(tp, params, last_sent);
         }
         let size = session.positions.len();
-        if session.is_privileged() && size > SMALL_SESSION_PARTITIONS_MAX {
+        self.remove_expired(now);
+        if session.is_privileged() {
             self.remove_abandoned(&session.owner);
         }
         if size == 0 || !self.make_room_for_bytes(&session, now) || !self.make_room_for_session(&session, now) {
@@ -438,6 +439,12 @@ impl FetchSessionCache {
 
     fn share(&self, owner: &SessionOwner) -> CacheShare {
         self.shares.get(owner).copied().unwrap_or_default()
+    }
+
+    fn remove_expired(&mut self, now: MonotonicMillis) {
+        let expired = self.sessions.iter().filter(|(_, session)| now.since(session.last_used) > EXPIRY_MS);
+        let expired: Vec<i32> = expired.map(|(id, _)| *id).collect();
+        expired.into_iter().for_each(|id| drop(self.remove(id)));
     }
 
     /// Removes a follower's sessions except the most recently used: a follower has one fetcher per leader, and abandons

@@ -278,11 +278,11 @@ fn follower_session_evicts_consumer_when_it_grows_past_memory_limit() {
 }
 
 #[test]
-fn cache_keeps_two_large_sessions_per_follower_after_repeated_reconnects() {
+fn cache_keeps_two_sessions_per_follower_after_repeated_reconnects() {
     let mut sessions = FetchSessionCache::new(100);
-    open_session(&mut sessions, false, 300, NOW);
-    let ids: Vec<i32> = (0..10).map(|millis| open_session(&mut sessions, true, 300, MonotonicMillis(millis))).collect();
-    assert_eq!((sessions.len(), sessions.partitions()), (3, 900));
+    open_session(&mut sessions, false, 3, NOW);
+    let ids: Vec<i32> = (0..10).map(|millis| open_session(&mut sessions, true, 3, MonotonicMillis(millis))).collect();
+    assert_eq!((sessions.len(), sessions.partitions()), (3, 9));
     assert!(incremental(&mut sessions, (ids[8], 1), &[], &[]).is_ok());
 }
 
@@ -296,6 +296,16 @@ fn session_is_neither_used_nor_closed_by_other_owner() {
         assert_eq!([send(1), send(7)], [const { Err(ErrorCode::FetchSessionIdNotFound) }; 2]);
         assert!(send(FINAL_EPOCH).is_ok() && send(INITIAL_EPOCH).is_ok());
         assert_eq!(incremental(&mut sessions, (id, 1), &[], &[]), Ok(vec![(0, 0)]));
+    }
+}
+
+#[test]
+fn new_session_removes_expired_ones_although_cache_has_room() {
+    for (now, remaining) in [(EXPIRY_MS, 2), (EXPIRY_MS + 1, 1)] {
+        let mut sessions = FetchSessionCache::new(10);
+        open_session(&mut sessions, false, 3, NOW);
+        open_session(&mut sessions, false, 3, MonotonicMillis(now));
+        assert_eq!((sessions.len(), sessions.evictions()), (remaining, 0));
     }
 }
 
