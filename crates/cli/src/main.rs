@@ -2,6 +2,7 @@
 //! Kafka's scripts, the binary runs the matching tool in `kafka_tools/` instead.
 
 mod acls;
+mod allocator;
 mod client_config;
 mod commands;
 mod committer;
@@ -25,16 +26,11 @@ mod transaction_hints;
 use clap::Parser;
 use std::process::ExitCode;
 
-/// Only `make simulator` enables this. Tests keep the allocator of the release build, because they measure a node's
-/// memory.
-#[cfg(feature = "mimalloc")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// The environment variable in which a deployed `gregor` passes its code version to `gregor-sim`.
 const CALLER_VERSION_VARIABLE: &str = "GREGOR_CALLER_CODE_VERSION";
 
 fn main() -> ExitCode {
+    allocator::limit_arenas();
     let code = run();
     logging::flush();
     code
