@@ -228,7 +228,7 @@ impl ClusterSpec {
     pub(crate) fn check(&self) -> Result<(), InvalidValue> {
         let fail = |key, message: String| Err(InvalidValue::at(&[key], message));
         let counts = [
-            ("brokers", self.brokers, FIRST_CONTROLLER - 2),
+            ("brokers", self.brokers, FIRST_CONTROLLER - 1),
             ("controllers", self.controllers, CONTROLLERS_MAX),
             ("log_directories", self.log_directories, LOG_DIRECTORIES_MAX),
         ];
