@@ -22,6 +22,26 @@ const SIZE: usize = 4;
 const REQUEST_HEAD: usize = SIZE + 8;
 const RESPONSE_HEAD: usize = SIZE + 4;
 
+/// What the header of a request or a response says.
+#[derive(Clone, Copy, Debug)]
+pub struct MessageHeader {
+    /// The API, or -1 for a response without a request.
+    pub key: ApiKey,
+    /// The API version.
+    pub version: i16,
+    /// Whether the message is a request rather than a response.
+    pub is_request: bool,
+    /// The size of the message in bytes, with its size prefix.
+    pub bytes: u64,
+    /// The position in its flow at which the message ends.
+    end: u64,
+}
+
+/// Returns the name of an API, or its key if it is unknown.
+pub fn api_name(key: ApiKey) -> String {
+    api::find(key).map_or_else(|| format!("API {}", key.0), |api| api.name.to_owned())
+}
+
 #[derive(Clone, Debug, Default)]
 struct Flow {
     /// The bytes of the next frame's header that have been sent so far.
@@ -29,14 +49,11 @@ struct Flow {
     /// The number of bytes that remain of the frame whose header is complete.
     remaining: u64,
     sent: u64,
-    delivered: u64,
-    /// The messages in flight: the stream position at which each ends, and the index of its entry.
-    in_flight: VecDeque<(u64, usize)>,
 }
 
-/// Tracks the message boundaries on every connection.
+/// Finds the message boundaries on every connection.
 #[derive(Clone, Debug, Default)]
-pub struct MessageTracker {
+pub struct MessageParser {
     flows: BTreeMap<FlowId, Flow>,
     /// The initiator of each connection, which is the side that sends requests.
     initiators: BTreeMap<u64, i32>,
@@ -44,16 +61,16 @@ pub struct MessageTracker {
     requests: BTreeMap<(u64, i32), (i16, i16)>,
 }
 
-impl MessageTracker {
+impl MessageParser {
     /// Registers a new connection. `flow_id` points away from its initiator.
     pub fn connected(&mut self, flow_id: FlowId) {
         self.initiators.insert(flow_id.connection, flow_id.from);
     }
 
-    /// Consumes sent bytes, and adds an entry for each message whose header is complete.
-    pub fn sent(&mut self, at: u64, flow_id: FlowId, pieces: &[bytes::Bytes], entries: &mut Vec<RecordingEntry>) {
-        let request = self.initiators.get(&flow_id.connection) == Some(&flow_id.from);
-        let head_length = if request { REQUEST_HEAD } else { RESPONSE_HEAD };
+    /// Consumes sent bytes, and calls `found` for each header that they complete.
+    pub fn sent(&mut self, flow_id: FlowId, pieces: &[bytes::Bytes], mut found: impl FnMut(MessageHeader)) {
+        let is_request = self.initiators.get(&flow_id.connection) == Some(&flow_id.from);
+        let head_length = if is_request { REQUEST_HEAD } else { RESPONSE_HEAD };
         for mut rest in pieces.iter().map(|piece| &piece[..]) {
             while !rest.is_empty() {
                 let flow = self.flows.entry(flow_id).or_default();
@@ -69,40 +86,68 @@ impl MessageTracker {
                 flow.sent += part as u64;
                 rest = &rest[part..];
                 if flow.head.len() == head_length {
-                    self.add_message(at, flow_id, request, entries);
+                    found(self.take_header(flow_id, is_request));
                 }
             }
         }
     }
 
-    /// Adds the entry for a message whose header has just been completed.
-    fn add_message(&mut self, at: u64, flow_id: FlowId, request: bool, entries: &mut Vec<RecordingEntry>) {
+    /// Parses the header that has just been completed.
+    fn take_header(&mut self, flow_id: FlowId, is_request: bool) -> MessageHeader {
         let flow = self.flows.entry(flow_id).or_default();
         let head = std::mem::take(&mut flow.head);
         let number = |at: usize| i32::from_be_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let short = |at: usize| i16::from_be_bytes([head[at], head[at + 1]]);
         let bytes = SIZE as u64 + number(0).max(0) as u64;
         flow.remaining = bytes.saturating_sub(head.len() as u64);
-        let end = flow.sent + flow.remaining;
-        let (key, version) = if request {
+        let (key, version) = if is_request {
             let api = (short(SIZE), short(SIZE + 2));
             self.requests.insert((flow_id.connection, number(SIZE + 4)), api);
             api
         } else {
             self.requests.remove(&(flow_id.connection, number(SIZE))).unwrap_or((-1, -1))
         };
-        let api = api::find(ApiKey(key)).map_or_else(|| format!("API {key}"), |api| api.name.to_owned());
-        flow.in_flight.push_back((end, entries.len()));
-        let what = RecordedEvent::Message { to: flow_id.to, api, version, request, bytes, arrives: None };
-        entries.push(RecordingEntry { at, node: flow_id.from, what });
+        MessageHeader { key: ApiKey(key), version, is_request, bytes, end: flow.sent + flow.remaining }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+struct Deliveries {
+    bytes: u64,
+    /// The messages in flight: the position in the flow at which each ends, and the index of its entry.
+    in_flight: VecDeque<(u64, usize)>,
+}
+
+/// Records the messages on every connection, with their arrival times.
+#[derive(Clone, Debug, Default)]
+pub struct MessageTracker {
+    parser: MessageParser,
+    deliveries: BTreeMap<FlowId, Deliveries>,
+}
+
+impl MessageTracker {
+    /// Registers a new connection. `flow_id` points away from its initiator.
+    pub fn connected(&mut self, flow_id: FlowId) {
+        self.parser.connected(flow_id);
+    }
+
+    /// Consumes sent bytes, and adds an entry for each message whose header is complete.
+    pub fn sent(&mut self, at: u64, flow_id: FlowId, pieces: &[bytes::Bytes], entries: &mut Vec<RecordingEntry>) {
+        let deliveries = self.deliveries.entry(flow_id).or_default();
+        self.parser.sent(flow_id, pieces, |MessageHeader { key, version, is_request: request, bytes, end }| {
+            deliveries.in_flight.push_back((end, entries.len()));
+            let (to, api) = (flow_id.to, api_name(key));
+            let what = RecordedEvent::Message { to, api, version, request, bytes, arrives: None };
+            entries.push(RecordingEntry { at, node: flow_id.from, what });
+        });
     }
 
     /// Counts delivered bytes, and sets the arrival time of each message that is now complete.
     pub fn delivered(&mut self, at: u64, flow_id: FlowId, bytes: u64, entries: &mut [RecordingEntry]) {
-        let Some(flow) = self.flows.get_mut(&flow_id) else { return };
-        flow.delivered += bytes;
-        while flow.in_flight.front().is_some_and(|(end, _)| *end <= flow.delivered) {
-            let (_, index) = flow.in_flight.pop_front().expect("the queue is not empty");
+        let Some(deliveries) = self.deliveries.get_mut(&flow_id) else { return };
+        deliveries.bytes += bytes;
+        while deliveries.in_flight.front().is_some_and(|(end, _)| *end <= deliveries.bytes) {
+            let (_, index) = deliveries.in_flight.pop_front().expect("the queue is not empty");
             if let RecordedEvent::Message { arrives, .. } = &mut entries[index].what {
                 *arrives = Some(at);
             }
