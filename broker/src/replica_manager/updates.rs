@@ -85,14 +85,18 @@ impl ReplicaManager {
     }
 
     /// Reconciles the leaderless replicas whose log creation was put off because another broker might have their
-    /// records.
+    /// records. The cost depends on the replicas of this broker, not on the partitions of the cluster.
     fn reconcile_leaderless(self: &Arc<Self>, image: &Image) {
         let local = self.context.local;
         let is_unavailable = |state: &PartitionImage| {
             state.leader.is_none() && state.replicas.contains(&local) && !image.is_online(state, local)
         };
-        let unavailable = image.partitions().filter(|(_, state)| is_unavailable(state));
-        self.reconcile_each(unavailable.map(|(tp, _)| tp), Arc::default());
+        let assigned: Vec<TopicPartition> = {
+            let replicas = self.replicas.lock();
+            replicas.hosted.keys().chain(replicas.without_log.keys()).copied().collect()
+        };
+        let unavailable = assigned.into_iter().filter(|tp| image.partition(*tp).is_some_and(is_unavailable));
+        self.reconcile_each(unavailable.collect::<BTreeSet<_>>(), Arc::default());
     }
 
     /// Applies changed configurations to the affected replicas, skipping those in `except`.
