@@ -10,6 +10,7 @@ pub mod liveness;
 pub mod logs;
 pub mod messages;
 pub mod timeline;
+pub mod traffic;
 
 use crate::{
     event::{

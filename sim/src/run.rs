@@ -6,7 +6,7 @@
 use crate::{
     event::{Budget, ClusterEvent},
     invariants::RunEnd,
-    recording::{Recorder, Recording, RunPhase, logs},
+    recording::{Recorder, Recording, RunPhase, logs, traffic::TrafficMeter},
     workloads::{self, ProgramUnderTest, RunningClients, SetupError},
     world::SimCluster,
 };
@@ -67,6 +67,8 @@ pub struct RunOptions {
     /// What the nodes' wall clocks read at the start, in milliseconds since the Unix epoch. The default derives from the
     /// seed.
     pub start_date_ms: Option<i64>,
+    /// The periods of the timeline in which to measure the traffic between the nodes. They must not overlap.
+    pub measured_periods: Vec<Range<Duration>>,
 }
 
 /// Runs a scenario with a seed, on a dedicated thread.
@@ -80,9 +82,10 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
     let (unchecked, external) = (options.unchecked, options.external);
     let scenario = scenario.clone();
     let recorder = options.record.then(Recording::recorder);
+    let traffic = (!options.measured_periods.is_empty()).then(|| TrafficMeter::new(options.measured_periods));
     let canary = options.canary.as_deref().and_then(simulation::canaries::find);
     let sim_options = simulation::SimOptions {
-        observe_network: options.record,
+        observe_network: options.record || traffic.is_some(),
         mutant: options.mutant,
         keep_lines: options.keep,
         buggify: scenario.stress,
@@ -96,7 +99,7 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         let (recorder, began_at) = (recorder.clone(), began_at.clone());
         move || {
             canary.into_iter().for_each(simulation::canaries::inject);
-            play(scenario, recorder, (unchecked, began_at), (service, external))
+            play(scenario, (recorder, traffic), (unchecked, began_at), (service, external))
         }
     });
     let began_at = began_at.load(Ordering::Relaxed);
@@ -168,13 +171,14 @@ struct Runner {
 
 async fn play(
     scenario: Scenario,
-    recorder: Option<Recorder>,
+    (recorder, traffic): (Option<Recorder>, Option<TrafficMeter>),
     (unchecked, began_at): (bool, Arc<AtomicU64>),
     (service, external): (Option<ProgramUnderTest>, Option<Arc<dyn ServiceHarness>>),
 ) -> RunOutcome {
     let _logs = recorder.clone().map(logs::capture);
     let mut cluster = SimCluster::new(&scenario, recorder);
     cluster.external = external.clone().map(|harness| harness as _);
+    cluster.shared().borrow_mut().traffic = traffic;
     if unchecked {
         cluster.shared().borrow_mut().checker.disable_checks();
     }
@@ -204,7 +208,8 @@ async fn play(
             RunEnd::default()
         }
     };
-    RunOutcome { reached: message_points(), ..runner.verdict(&end) }
+    let periods = runner.cluster.shared().borrow_mut().traffic.take().map(TrafficMeter::finish).unwrap_or_default();
+    RunOutcome { reached: message_points(), periods, ..runner.verdict(&end) }
 }
 
 /// Returns the name of the coverage point that a run reaches if it sends a request of this API.
@@ -257,6 +262,9 @@ impl Runner {
         let shared = self.cluster.shared();
         let shared = &mut *shared.borrow_mut();
         shared.timeline.begin(self.began_at, &shared.checker.ledger);
+        if let Some(traffic) = &mut shared.traffic {
+            traffic.begin(self.began_at);
+        }
         if let Some(recorder) = &shared.recorder {
             recorder.lock().phase(self.began_at, RunPhase::Timeline);
         }

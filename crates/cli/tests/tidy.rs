@@ -122,6 +122,7 @@ const SIM_LAYERS: &[(&str, u32)] = &[
     ("lib", 14),
     ("report", 13),
     ("search", 12),
+    ("scale", 11),
     ("service", 11),
     ("run", 10),
     ("workloads", 9),

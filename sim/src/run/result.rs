@@ -2,7 +2,10 @@
 //!
 //! All times in seconds count from the start of the timeline, as the times in a scenario file do.
 
-use crate::{external::ServiceSummary, recording::RecordingEntry};
+use crate::{
+    external::ServiceSummary,
+    recording::{RecordingEntry, traffic::PeriodTraffic},
+};
 use history::outcomes::{OutcomeName, Outcomes};
 use scenario::MissedExpectation;
 use serde::{Deserialize, Serialize};
@@ -65,6 +68,9 @@ pub struct RunOutcome {
     /// The times of the records, for the report's chart.
     #[serde(skip)]
     pub record_times: RecordTimes,
+    /// The measurements in each of `RunOptions::measured_periods`.
+    #[serde(skip)]
+    pub periods: Vec<PeriodTraffic>,
 }
 
 /// When the records of a run were acknowledged and consumed, in seconds and in ascending order.

@@ -8,10 +8,13 @@ use crate::{
     },
     invariants::InvariantChecker,
     ledger::{LogLocations, RoutedEvent},
-    recording::Recorder,
+    recording::{Recorder, messages::FlowId, traffic::TrafficMeter},
 };
 use protocol::{api::ApiKey, ids::BrokerId};
-use runtime::observe::{Event, EventEnvelope, NodeId};
+use runtime::{
+    observe::{Event, EventEnvelope, NodeId},
+    simulation::net::{NetworkEvent, NetworkEventKind},
+};
 use std::{any::Any, collections::BTreeMap};
 use storage::event::LocatedLogEvent;
 
@@ -32,6 +35,8 @@ pub struct RunObservers {
     pub liveness: crate::recording::liveness::ClientLiveness,
     /// The full event recording, if the run is recorded.
     pub recorder: Option<Recorder>,
+    /// The traffic between the nodes, if the run measures it.
+    pub traffic: Option<TrafficMeter>,
     /// The APIs whose messages a step of the timeline waits for.
     pub(super) awaited_apis: Vec<ApiKey>,
     /// The locations of the logs, if brokers have several log directories.
@@ -51,8 +56,8 @@ impl RunObservers {
 
     /// Passes an event to all observers.
     ///
-    /// Network events are observed only in recorded runs. They must affect nothing but the recording, or a recorded run
-    /// would diverge from an unrecorded one.
+    /// Network events are observed only in runs that are recorded or measure their traffic. They must affect nothing
+    /// else, or such a run would diverge from the others.
     pub(super) fn observe(&mut self, envelope: &EventEnvelope, event: &dyn Event) -> EventEffects {
         let any: &dyn Any = event;
         let broker = BrokerId(self.ids.get(&envelope.node).copied().unwrap_or(-1));
@@ -84,13 +89,27 @@ impl RunObservers {
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Tenant(event)
         } else {
-            if let (Some(recorder), Some(event)) = (&self.recorder, any.downcast_ref()) {
-                recorder.lock().network(envelope.at, event);
+            if let Some(event) = any.downcast_ref() {
+                self.observe_network(envelope.at, event);
             }
             return EventEffects::default();
         };
         let routed = self.locations.as_mut().map(|locations| locations.observe(broker, fact)).unwrap_or_default();
         self.dispatch_routed(envelope, broker, &routed).or(self.dispatch(envelope, broker, fact))
+    }
+
+    fn observe_network(&mut self, at: u64, event: &NetworkEvent) {
+        if let Some(recorder) = &self.recorder {
+            recorder.lock().network(at, event);
+        }
+        let ends = || self.ids.get(&event.from).copied().zip(self.ids.get(&event.to).copied());
+        let Some(traffic) = &mut self.traffic else { return };
+        let Some(flow_id) = ends().map(|(from, to)| FlowId { connection: event.connection, from, to }) else { return };
+        match event.kind {
+            NetworkEventKind::Connected => traffic.connected(flow_id),
+            NetworkEventKind::Sent => traffic.sent(at, flow_id, &event.payload),
+            _ => {}
+        }
     }
 
     fn dispatch_routed(&mut self, envelope: &EventEnvelope, broker: BrokerId, routed: &[RoutedEvent]) -> EventEffects {
@@ -120,6 +139,9 @@ impl RunObservers {
         self.checker.observe(&observed);
         self.timeline.observe(&observed, &self.checker.ledger);
         self.causes.observe(&observed, &self.checker.ledger);
+        if let Some(traffic) = &mut self.traffic {
+            traffic.observe(&observed, &self.checker.ledger);
+        }
         let violation = self.checker.violation.as_ref().filter(|_| held);
         if let Some(recorder) = &self.recorder {
             let mut recording = recorder.lock();

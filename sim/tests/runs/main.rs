@@ -3,3 +3,4 @@
 mod fault_effects;
 mod guarantees;
 mod racks;
+mod scale;

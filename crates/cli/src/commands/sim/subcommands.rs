@@ -42,6 +42,8 @@ mod replay;
 pub mod results;
 #[path = "runner.rs"]
 mod runner;
+#[path = "scale.rs"]
+mod scale;
 #[path = "selection.rs"]
 mod selection;
 #[path = "selftest.rs"]
@@ -98,6 +100,8 @@ pub enum SimCommand {
         #[arg(short, long, value_enum, default_value = "table")]
         output: OutputFormat,
     },
+    /// Measure how the controllers' traffic and the failover time grow with the number of brokers
+    Scale(scale::ScaleArgs),
     #[command(hide = true)]
     One(SingleRunArgs),
     /// Internal: kill the processes of a service once standard input ends
@@ -160,6 +164,7 @@ impl SimCommand {
             }
             Self::Selftest(selftest) => selftest.run(),
             Self::Bench { output } => bench::run(output),
+            Self::Scale(scale) => scale.run(),
             Self::One(one) => one.run(),
             Self::Watchdog { directory } => services::watch(directory),
         }
