@@ -21,7 +21,7 @@ STATIC = $(shell uname -m)-unknown-linux-gnu
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster test check check-format check-lints \
 	check-production check-docs check-alerts deny scenarios sweep selftest auto-mutants interop upgrade-test deb \
-	book testkit bench bench-partitions soak check-bench sim-bench fmt fix bless verify clean
+	book testkit bench bench-partitions bench-scale soak check-bench sim-bench fmt fix bless verify clean
 
 help: ## List these targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -135,6 +135,9 @@ bench: release ## Compare gregor with a warm Apache Kafka, in target/bench/resul
 
 bench-partitions: release ## Measure idle CPU, memory, restart and failover by partitions; ARGS='--counts 100,1000'
 	$(BENCH) partitions $(ARGS)
+
+bench-scale: simulator ## Simulate 10 to 100 brokers, and draw the controllers' traffic and failover; ARGS='--brokers 5,10'
+	$(BENCH) scale $(ARGS)
 
 soak: release ## Look for lost records and leaks under transactions, churn and kills; ARGS='--minutes 45'
 	$(BENCH) soak $(ARGS)

@@ -1,4 +1,4 @@
-//! Benchmarks and a soak test for gregor, on real processes. `README.md` describes the method of each command.
+//! Benchmarks and a soak test for gregor. `README.md` describes the method of each command.
 
 mod admin;
 mod batch;
@@ -9,6 +9,7 @@ mod ideal;
 mod load;
 mod partitions;
 mod report;
+mod scale;
 mod soak;
 mod statistics;
 mod target;
@@ -28,6 +29,8 @@ enum Command {
     Compare(compare::CompareArgs),
     /// Measure idle CPU, memory, creation, restart and failover as the number of partitions grows
     Partitions(partitions::PartitionsArgs),
+    /// Draw how the controllers' traffic and the failover time grow with the number of brokers, in the simulator
+    Scale(scale::ScaleArgs),
     /// Check that three nodes lose and leak nothing under transactions, groups, compaction, topic churn and kills
     Soak(soak::SoakArgs),
     /// Run the broker `ideal`
@@ -39,6 +42,7 @@ fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Compare(args) => prepare().and_then(|()| args.run()),
         Command::Partitions(args) => prepare().and_then(|()| args.run()),
+        Command::Scale(args) => args.run(),
         Command::Soak(args) => prepare().and_then(|()| args.run()),
         Command::Ideal { address, directory } => ideal::serve(address, &directory),
     };

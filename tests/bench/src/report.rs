@@ -7,7 +7,8 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use serde::Serialize;
-use std::{env, fs};
+use serde_json::{Value, json};
+use std::{env, fs, path::Path};
 
 /// The results of a command.
 pub struct Report<T> {
@@ -24,21 +25,22 @@ impl<T: Serialize> Report<T> {
     /// Writes the three files with a description of the run, and prints the Markdown.
     pub fn write(self, setup: &SetupArgs, targets: &[Target]) -> Result<()> {
         let machine = usage::machine()?;
-        let arguments: Vec<String> = env::args().skip(1).collect();
-        let mut facts = vec![
-            format!("- Command: `gregor-bench {}`", arguments.join(" ")),
-            format!("- Machine: {machine}, shared by the clients and all nodes"),
-        ];
+        let mut facts = vec![format!("- Machine: {machine}, shared by the clients and all nodes")];
         facts.extend(targets.iter().map(|target| format!("- `{}`: {}", target.name, target.version)));
-        let markdown = format!("# {}\n\n{}\n\n{}\n", self.chart.title, facts.join("\n"), self.blocks.join("\n\n"));
-        println!("{markdown}");
         let versions: serde_json::Map<_, _> =
             targets.iter().map(|target| (target.name.clone(), target.version.clone().into())).collect();
-        let json = serde_json::json!({
-            "arguments": arguments, "machine": machine, "targets": versions, "results": self.results
-        });
+        self.write_with(&setup.output, &facts, json!({ "machine": machine, "targets": versions }))
+    }
+
+    /// Like [`Self::write`], with the caller's description of the run: items of a Markdown list, and a JSON object.
+    pub fn write_with(self, directory: &Path, facts: &[String], mut json: Value) -> Result<()> {
+        let arguments: Vec<String> = env::args().skip(1).collect();
+        let facts = format!("- Command: `gregor-bench {}`\n{}", arguments.join(" "), facts.join("\n"));
+        let markdown = format!("# {}\n\n{facts}\n\n{}\n", self.chart.title, self.blocks.join("\n\n"));
+        println!("{markdown}");
+        (json["arguments"], json["results"]) = (json!(arguments), json!(self.results));
         for (extension, text) in [("md", markdown), ("json", format!("{json:#}\n")), ("svg", self.chart.to_svg())] {
-            let path = setup.output.join(self.name).with_extension(extension);
+            let path = directory.join(self.name).with_extension(extension);
             fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
             eprintln!("wrote {}", path.display());
         }

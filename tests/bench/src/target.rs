@@ -15,7 +15,7 @@ const JAVA_OPTIONS: &str = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMil
     -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15 \
     -Djava.awt.headless=true";
 
-/// The options of every command.
+/// The options of every command that starts nodes.
 #[derive(clap::Args)]
 pub struct SetupArgs {
     /// The gregor program
@@ -82,7 +82,8 @@ impl SetupArgs {
 }
 
 impl Program {
-    fn version(&self) -> Result<String> {
+    /// Returns the first line that the program prints about its version.
+    pub fn version(&self) -> Result<String> {
         match self {
             Self::Ideal => Ok("the least work that a broker can do".into()),
             Self::Kafka => {
