@@ -99,7 +99,8 @@ pub struct Measurements {
 #[derive(Clone, Copy, Debug, Default)]
 struct Waiting {
     sends: u64,
-    /// Since when the producer has had work and no acknowledgement. A failed send does not end the wait.
+    /// Since when the producer has had work and no acknowledgement. A failed send does not end the wait, unless the
+    /// client then replaces its transactional producer, as it does after being fenced.
     since: Option<u64>,
 }
 
@@ -192,6 +193,10 @@ impl OutcomeMeter {
     /// Records an event of a transactional client.
     pub fn observe_transaction(&mut self, at: u64, TransactionEvent { client, action }: &TransactionEvent) {
         self.time_coordinator(at, *client, action);
+        if matches!(action, TransactionAction::InitInvoked { .. }) {
+            // The new producer may have no record for such a partition for a long time.
+            self.waiting.retain(|(writer, _), waiting| writer != client || waiting.sends > 0);
+        }
         match action {
             TransactionAction::InitInvoked { .. } | TransactionAction::Began { .. } => {
                 self.transactions.insert(*client, Vec::new());

@@ -114,6 +114,13 @@ fn write_outage_spans_failed_sends_but_not_idle_time() {
 }
 
 #[test]
+fn write_outage_ends_with_failed_send_when_producer_is_replaced() {
+    let fenced = ClientEvent::SendRejected { to: orders(), tag: tag(1), error: "INVALID_PRODUCER_EPOCH".into() };
+    let history = History::default().write(&[None]).send(9_000, 1, None).at(10_000, &fenced).init();
+    assert_eq!(history.send(90_000, 2, None).acknowledge(90_500, 2).finish().write_outage_ms, Some(1_000));
+}
+
+#[test]
 fn read_outage_begins_when_a_record_is_acknowledged() {
     let history = History::default().write(&[None]).poll(1, 2, 0, tag(0)).send(8_000, 1, None).acknowledge(9_000, 1);
     assert_eq!(history.poll(9_700, 2, 1, tag(1)).ends_with(0, &[0, 1]).read_outage_ms, Some(700));
