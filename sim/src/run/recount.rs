@@ -39,7 +39,7 @@ fn record(scenario: Scenario) -> (RunOutcome, History) {
                     history.leaders.entry((tp.topic_id, tp.partition.0)).or_default().push(envelope.node.0.into());
                 }
             }));
-            play(scenario, None, (false, Arc::default()), (None, None))
+            play(scenario, (None, None), (false, Arc::default()), (None, None))
         }
     });
     (run.result.expect("the run ends"), std::mem::take(&mut *history.lock()))
