@@ -75,6 +75,7 @@ async fn run(
     stop: impl Future<Output = ()>,
 ) -> Result<(), CliError> {
     prepare()?;
+    task::spawn("memory-release", crate::allocator::release_free_memory());
     let roles = node.roles()?;
     let (stop_http, stopping) = shutdown();
     let health = Arc::new(OnceLock::new());

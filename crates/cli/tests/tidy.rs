@@ -111,6 +111,7 @@ const BROKER_LAYERS: &[(&str, u32)] = &[
     ("fetch_sessions", 1),
     ("controller_addresses", 0),
     ("throttle", 0),
+    ("topic_configs", 0),
     ("event", 0),
     ("expiry", 0),
     ("failure", 0),
