@@ -326,8 +326,7 @@ async fn load_logs(
 ) -> Result<Vec<(String, PartitionIndex)>, LogError> {
     let disk = &opened.directory.disk;
     let mut checkpoints = opened.directory.checkpoints.lock().await;
-    // The broker defaults apply until the metadata provides the topic configuration.
-    let defaults = log_config(&TopicConfig::resolve(&Image::default(), &config.properties, ""));
+    let defaults = default_log_config(&config.properties);
     let mut loading = Vec::new();
     for (name, kind) in directory::list(disk)? {
         match kind {
@@ -509,6 +508,11 @@ impl LogLocation {
         let tp = log.topic_partition();
         Partition::new(tp, self.topic.as_str().into(), self.number, log, high_watermark, context)
     }
+}
+
+/// Returns the broker's defaults, which apply to a loaded log until the metadata provides its topic's configuration.
+fn default_log_config(properties: &Properties) -> LogConfig {
+    log_config(&TopicConfig::resolve(&Image::default(), properties, ""))
 }
 
 async fn open_log(
