@@ -17,6 +17,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Free memory is released after a growth by this fraction.
 const GROWTH_DIVISOR: u64 = 32;
+/// Freeing memory does not change the resident size, so only a trim can tell that a long burst has ended.
+const CHECKS_PER_TRIM_MAX: u32 = 12;
 
 /// Limits glibc to two arenas for each processor instead of eight, unless `MALLOC_ARENA_MAX` is set. Tasks move between
 /// threads, so in time every arena grows to the node's peak usage. Call it before threads start.
@@ -31,20 +33,42 @@ pub fn limit_arenas() {
     }
 }
 
-/// Returns free pages to the operating system whenever resident memory has grown, and once more after the growth ends.
-/// That locks one arena at a time, so a node whose memory is level does not do it.
+/// Returns free pages to the operating system, at the times that [`TrimSchedule`] chooses.
 pub async fn release_free_memory() {
-    let (mut level, mut was_growing) = (0, false);
+    let mut schedule = TrimSchedule::default();
     loop {
         time::sleep(CHECK_INTERVAL).await;
         // The read also fails while the process is out of file descriptors.
         let Some(pages) = anonymous_pages() else { continue };
-        let is_growing = pages > level + level / GROWTH_DIVISOR;
-        if std::mem::replace(&mut was_growing, is_growing) || is_growing {
+        if schedule.check(pages) {
             // Fails only when the runtime is shutting down.
             let _ = task::blocking(trim).await;
-            level = anonymous_pages().unwrap_or(pages);
+            schedule.on_trimmed(anonymous_pages().unwrap_or(pages));
         }
+    }
+}
+
+/// Chooses the checks that trim the heap, which locks one arena at a time: each one while resident memory grows, the
+/// first after that, and otherwise one a minute. A busy node touches the released pages again, which counts as growth.
+#[derive(Default)]
+struct TrimSchedule {
+    /// The resident pages after the last trim.
+    level: u64,
+    was_growing: bool,
+    checks_since_trim: u32,
+}
+
+impl TrimSchedule {
+    /// Returns whether to trim at a check that finds `pages` resident.
+    fn check(&mut self, pages: u64) -> bool {
+        self.checks_since_trim += 1;
+        let is_growing = pages > self.level + self.level / GROWTH_DIVISOR;
+        let was_growing = std::mem::replace(&mut self.was_growing, is_growing);
+        is_growing || was_growing || self.checks_since_trim >= CHECKS_PER_TRIM_MAX
+    }
+
+    fn on_trimmed(&mut self, pages: u64) {
+        (self.level, self.checks_since_trim) = (pages, 0);
     }
 }
 
@@ -61,4 +85,32 @@ fn anonymous_pages() -> Option<u64> {
     let sizes = std::fs::read_to_string("/proc/self/statm").ok()?;
     let mut pages = sizes.split(' ').skip(1).map(str::parse::<u64>);
     pages.next()?.ok()?.checked_sub(pages.next()?.ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the indexes of the checks that trim, if no trim releases anything.
+    fn trims(resident_pages: &[u64]) -> Vec<usize> {
+        let mut schedule = TrimSchedule { level: resident_pages[0], ..TrimSchedule::default() };
+        let mut trims = Vec::new();
+        for (index, &pages) in resident_pages.iter().enumerate() {
+            if schedule.check(pages) {
+                schedule.on_trimmed(pages);
+                trims.push(index);
+            }
+        }
+        trims
+    }
+
+    #[test]
+    fn heap_is_trimmed_during_growth_and_once_after_it() {
+        assert_eq!(trims(&[3_200, 3_300, 4_000, 5_000, 5_000, 5_000]), [2, 3, 4]);
+    }
+
+    #[test]
+    fn heap_of_constant_size_is_trimmed_once_a_minute() {
+        assert_eq!(trims(&[20_000; 30]), [11, 23]);
+    }
 }
