@@ -172,4 +172,8 @@ var apiRequests = []apiRequest{
 		body: `{Topics: [{Topic: "t"}]}`},
 	{key: kmsg.DescribeTopicPartitions, variant: "of all topics", needs: "DESCRIBE TOPIC t", shown: "Topic",
 		body: `{}`},
+	// Any UUID serves as the directory id.
+	{key: kmsg.AddRaftVoter, needs: "ALTER CLUSTER", body: `{TimeoutMillis: 5000, VoterID: 7, VoterDirectoryID: $topicID,
+		Listeners: [{Name: "CONTROLLER", Host: "localhost", Port: 1}]}`},
+	{key: kmsg.RemoveRaftVoter, needs: "ALTER CLUSTER", body: `{VoterID: 7, VoterDirectoryID: $topicID}`},
 }
