@@ -193,6 +193,24 @@ def test_rebalance_mistake_does_not_show_with_one_instance(sim, case):
     assert "--instances 2" in document["covered"]
 
 
+@pytest.mark.full_search
+def test_wait_for_request_timeout_after_power_loss_is_no_stall(sim):
+    """The consumer's only request to the leader is a long poll, which librdkafka gives up after 60 s."""
+    (sim.directory / "power.toml").write_text(f"""
+        title = "The leader of the input loses power"
+        duration = "10s"
+        topic = [{{ name = "in", partitions = 1 }}, {{ name = "out", partitions = 1 }}]
+        workload = [
+          {{ kind = "produce", topic = "in", rate_per_s = 1, records = 6 }},
+          {{ kind = "service", topic = "in", output = ["out"], command = {json.dumps(RELAY)} }},
+        ]
+        timeline = [{{ at = "2300ms", fault = "power-loss", node = "leader of in-0", duration = "1s" }}]
+    """)
+    # In some seeds the leader is also the group coordinator, and the next heartbeat reveals the loss.
+    stdout, _ = sim.run("run", "power.toml", "--seeds", 3, "-o", "json")
+    assert json.loads(stdout)["virtual_minutes"] > 1, "in no seed did the consumer wait for its timeout"
+
+
 def test_fifty_recorded_runs_replay_without_the_service(sim):
     copy = shutil.copytree(SERVICES, sim.directory / "services")
     sim.search([*TOPICS, "--keep-runs", "--seeds", 20], [sys.executable, copy / "relay.py"])

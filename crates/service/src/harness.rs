@@ -33,7 +33,11 @@ use sim::{
     workloads::ClientHosts,
     world::WorkloadClient,
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use traffic::Traffic;
 
 /// The rank of the state's lock. Only that of the topic names is acquired while it is held.
@@ -75,6 +79,8 @@ struct State {
     holds: Vec<Hold>,
     armed: Vec<ArmedFault>,
     last_fault: usize,
+    /// When the service sent its requests, oldest first. The reference is dead once a request or its connection has ended.
+    requests: Vec<(Duration, Weak<()>)>,
     /// The aborted transactions that the timeline has asked for, and that are not written yet.
     aborts_due: u32,
     /// The host's events, until the observer takes them, and in a simulation their source.

@@ -191,6 +191,8 @@ pub struct Journal {
     pub active_at: Duration,
     /// When it last did something that it had not done before.
     pub progressed_at: Duration,
+    /// Whether a request has had no response for [`crate::oracle::OVERDUE_AFTER`].
+    pub had_overdue_request: bool,
 }
 
 impl Journal {

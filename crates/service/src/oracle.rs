@@ -23,6 +23,11 @@ const QUIET_WHEN_MISSING: Duration = Duration::from_secs(3);
 const QUIET_WHEN_RETRYING: Duration = Duration::from_secs(12);
 /// Longer than the default `commit.interval.ms` of Kafka Streams.
 const STALL_TIMEOUT: Duration = Duration::from_secs(35);
+/// A request that has waited this long is no ordinary long poll.
+pub const OVERDUE_AFTER: Duration = Duration::from_secs(10);
+/// librdkafka's default `socket.timeout.ms`, twice the Java client's `request.timeout.ms`. Only this ends a request to a
+/// broker that has lost power, because nothing closes the connection.
+const CLIENT_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The default `transaction.timeout.ms`, which exceeds the session timeout, and the interval at which it is checked.
 const TIMEOUTS_OF_DEAD_PROCESS: Duration = Duration::from_secs(70);
 
@@ -127,11 +132,12 @@ pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
     mismatches.iter().map(|mismatch| &mismatch.id).collect::<BTreeSet<_>>().len()
 }
 
-/// Returns how long a service may make no progress.
-pub fn stall_timeout(scenario: &Scenario) -> Duration {
+/// Returns how long a service may make no progress. The timeouts that it has to wait for are added.
+pub fn stall_timeout(scenario: &Scenario, journal: &Journal) -> Duration {
     let waits = scenario.service().is_some_and(|service| service.waits_for_timeouts);
     let limit = STALL_TIMEOUT.max(scenario.expect.settles_within.unwrap_or_default().0);
-    limit + if waits { TIMEOUTS_OF_DEAD_PROCESS } else { Duration::ZERO }
+    let timeouts = [(waits, TIMEOUTS_OF_DEAD_PROCESS), (journal.had_overdue_request, CLIENT_REQUEST_TIMEOUT)];
+    limit + timeouts.into_iter().filter_map(|(applies, timeout)| applies.then_some(timeout)).sum::<Duration>()
 }
 
 impl Comparison {

@@ -98,6 +98,7 @@ struct Note {
     /// The same once the response has been read.
     answered: OnceLock<RequestNote>,
     _in_flight: Option<Arc<()>>,
+    _unanswered: Arc<()>,
 }
 
 impl Note {
@@ -166,7 +167,10 @@ impl Interceptor for ServiceConnection {
         if self.process.instance == TOOLS {
             return None;
         }
+        let unanswered = Arc::new(());
         let request = self.shared.update(|state| {
+            state.requests.retain(|(_, request)| request.strong_count() > 0);
+            state.requests.push((now(), Arc::downgrade(&unanswered)));
             let names = &self.shared.topic_names.lock();
             let request = Message { at: now(), process: self.process, api: head.api, body, names };
             state.traffic.on_request(&mut state.journal, request)
@@ -182,7 +186,7 @@ impl Interceptor for ServiceConnection {
         if let Some(entry) = request.entry {
             self.shared.state.lock().journal.forward(now(), entry);
         }
-        Some(Arc::new(Note { key, request, answered: OnceLock::new(), _in_flight: in_flight }))
+        Some(Arc::new(Note { key, request, answered: OnceLock::new(), _in_flight: in_flight, _unanswered: unanswered }))
     }
 
     async fn on_response(&self, note: &Self::Note, head: &RequestHead, frame: &Bytes) {

@@ -93,11 +93,12 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
 
 /// Waits until the service's output is final, or the service has stalled, and judges it.
 async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
-    // A service may make progress for ever by making up records.
-    let deadline = now() + shared.scenario.duration.0 + oracle::stall_timeout(&shared.scenario);
+    let began_at = now();
     let (mut earlier, mut due) = (None, QUIET_WHEN_COMPLETE);
     let mut active_at = shared.state.lock().journal.active_at;
     loop {
+        // A service may make progress for ever by making up records.
+        let deadline = began_at + shared.scenario.duration.0 + shared.stall_timeout();
         let (has_stalled, quiet) = (shared.has_stalled() || now() > deadline, shared.quiet());
         if std::mem::replace(&mut active_at, shared.state.lock().journal.active_at) != active_at {
             due = QUIET_WHEN_COMPLETE;
@@ -174,8 +175,17 @@ impl Shared {
             .then(|| now().saturating_sub(state.journal.active_at))
     }
 
+    /// Notes whether a request is overdue, and returns how long the service may make no progress.
+    fn stall_timeout(&self) -> Duration {
+        let State { requests, journal, .. } = &mut *self.state.lock();
+        let oldest = requests.iter().find(|(_, request)| request.strong_count() > 0);
+        journal.had_overdue_request |= oldest.is_some_and(|(sent_at, _)| now() >= *sent_at + oracle::OVERDUE_AFTER);
+        oracle::stall_timeout(&self.scenario, journal)
+    }
+
     fn has_stalled(&self) -> bool {
-        now().saturating_sub(self.state.lock().journal.progressed_at) >= oracle::stall_timeout(&self.scenario)
+        let timeout = self.stall_timeout();
+        now().saturating_sub(self.state.lock().journal.progressed_at) >= timeout
     }
 
     /// Returns the verdict. Unless the service `is_at_rest`, it has stalled.
