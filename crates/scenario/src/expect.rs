@@ -31,7 +31,7 @@ impl Bounds {
 
     /// Describes the range in the unit of an outcome: `0`, `at most 15.0 s` or `any`.
     pub fn describe(self, name: OutcomeName) -> String {
-        match (self.min.map(|min| name.format(min)), self.max.map(|max| name.format(max))) {
+        match (self.min.map(|min| unrounded(name, min)), self.max.map(|max| unrounded(name, max))) {
             (Some(min), Some(_)) if self.min == self.max => min,
             (Some(min), Some(max)) => format!("{min} to {max}"),
             (Some(min), None) => format!("at least {min}"),
@@ -39,6 +39,11 @@ impl Bounds {
             (None, None) => "any".into(),
         }
     }
+}
+
+/// Formats a value with all its digits, because a rounded one can look equal to the bound that it misses.
+fn unrounded(name: OutcomeName, value: u64) -> String {
+    if name.is_time() && !value.is_multiple_of(100) { format!("{} s", value as f64 / 1e3) } else { name.format(value) }
 }
 
 /// An expectation as a file states it: a value, `{ min, max }` or `"any"`. With `IS_TIME`, the values are durations,
@@ -212,7 +217,7 @@ pub struct MissedExpectation {
 
 impl fmt::Display for MissedExpectation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let actual = self.actual.map_or("not measured".into(), |actual| self.name.format(actual));
+        let actual = self.actual.map_or("not measured".into(), |actual| unrounded(self.name, actual));
         write!(f, "{} is {actual}, expected {}", self.name.key(), self.expected.describe(self.name))
     }
 }

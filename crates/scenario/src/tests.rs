@@ -115,3 +115,13 @@ fn default_expectations_apply_only_to_scripted_timelines() {
     let unmeasured = missed("", &Outcomes::default());
     assert_eq!(unmeasured, ["acknowledged", "lost", "duplicated", "reordered", "offline"]);
 }
+
+#[test]
+fn missed_expectation_shows_enough_digits_to_differ_from_its_bound() {
+    let message = |actual, max| {
+        let expected = Bounds { min: None, max: Some(max) };
+        MissedExpectation { name: OutcomeName::WriteOutage, actual: Some(actual), expected }.to_string()
+    };
+    assert_eq!(message(112, 50), "write_outage is 0.112 s, expected at most 0.05 s");
+    assert_eq!(message(15_001, 15_000), "write_outage is 15.001 s, expected at most 15.0 s");
+}
