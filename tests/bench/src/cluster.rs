@@ -107,6 +107,9 @@ impl Cluster {
             ];
             fs::write(&node.properties, properties.join("\n"))?;
             File::create(&node.log)?;
+            if id == 1 && !setup.overrides.is_empty() {
+                target.program.print_warnings(&node.properties)?;
+            }
             target.program.format(&node.properties)?;
             nodes.push(node);
         }

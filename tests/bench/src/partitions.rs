@@ -134,7 +134,11 @@ impl PartitionsArgs {
             targets.iter().try_for_each(|target| self.measure(target, partitions).map(|costs| results.push(costs)))
         });
         if !results.is_empty() {
-            report(results, &targets)?.write(&self.setup, &targets)?;
+            let mut report = report(results, &targets)?;
+            if let Err(error) = &outcome {
+                report.blocks.insert(0, format!("**The run is incomplete: {error:#}.**"));
+            }
+            report.write(&self.setup, &targets)?;
         }
         outcome
     }

@@ -28,10 +28,10 @@ pub struct ScaleArgs {
     /// A gregor program that has the simulator
     #[arg(long, value_name = "FILE", default_value = "target/gregor-sim")]
     simulator: PathBuf,
-    /// The numbers of brokers
+    /// The numbers of brokers, each from 3 to 100
     #[arg(long, value_name = "COUNT,..", default_value = "10,30,100")]
     brokers: String,
-    /// The number of partitions that each broker leads
+    /// The number of partitions that each broker leads, from 2 to 100
     #[arg(long, value_name = "COUNT", default_value = "10")]
     partitions_per_broker: String,
     /// The seed of every run
@@ -66,6 +66,7 @@ impl ScaleArgs {
         ensure!(self.simulator.exists(), "{program} does not exist: run `make simulator`, or write --simulator FILE");
         let version = Program::Gregor(self.simulator.clone()).version()?;
         fs::create_dir_all(&self.output).with_context(|| format!("cannot create {}", self.output.display()))?;
+        tempfile::tempfile_in(&self.output).with_context(|| format!("cannot write to {}", self.output.display()))?;
         let mut command = Command::new(&self.simulator);
         command.args(["sim", "scale", "-o", "json", "--brokers", &self.brokers, "--seed", &self.seed]);
         command.args(["--partitions-per-broker", &self.partitions_per_broker]).stderr(Stdio::inherit());

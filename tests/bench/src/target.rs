@@ -6,7 +6,7 @@ use std::{
     env,
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
 };
 
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
@@ -96,6 +96,15 @@ impl Program {
             Self::Gregor(file) => first_line(Command::new(file).arg("--version"))
                 .context("no gregor program: run `make release`, or give its path"),
         }
+    }
+
+    /// Prints what gregor finds wrong in a node's properties, such as a misspelt key. A node would only log it.
+    pub fn print_warnings(&self, properties: &Path) -> Result<()> {
+        let Self::Gregor(file) = self else { return Ok(()) };
+        let mut command = Command::new(file);
+        command.args(["config", "show", "--config"]).arg(properties).stdout(Stdio::null());
+        ensure!(command.status()?.success(), "gregor refuses the properties: correct --override");
+        Ok(())
     }
 
     /// Formats the log directory of a node.

@@ -1,11 +1,11 @@
-//! Sleeping, threads and progress lines. SIGINT and SIGTERM turn a sleep into an error, so that the nodes are stopped
-//! and their data is deleted on the way out.
+//! Sleeping, threads and progress lines. SIGINT, SIGTERM and SIGHUP turn a sleep into an error, so that the nodes are
+//! stopped and their data is deleted on the way out.
 
-use anyhow::{Result, ensure};
-use signal_hook::consts::{SIGINT, SIGTERM};
+use anyhow::{Context, Result, ensure};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use std::{
     fmt::Display,
-    panic,
+    fs, panic,
     sync::{
         Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
@@ -22,10 +22,18 @@ const SIGNAL_DELAY_MAX: Duration = Duration::from_millis(200);
 /// Starts to record signals, and starts the clock of the progress lines.
 pub fn watch_signals() -> Result<()> {
     LazyLock::force(&STARTED_AT);
-    for signal in [SIGINT, SIGTERM] {
+    // Under nohup, a closed terminal must not end the run.
+    let hangup = (!is_ignored(SIGHUP)?).then_some(SIGHUP);
+    for signal in [SIGINT, SIGTERM].into_iter().chain(hangup) {
         signal_hook::flag::register(signal, Arc::clone(&IS_INTERRUPTED))?;
     }
     Ok(())
+}
+
+fn is_ignored(signal: i32) -> Result<bool> {
+    let status = fs::read_to_string("/proc/self/status")?;
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).context("/proc has no signal mask")?;
+    Ok(u64::from_str_radix(mask.trim(), 16)? & (1 << (signal - 1)) != 0)
 }
 
 /// Fails if a signal has arrived.
