@@ -334,6 +334,13 @@ impl Partition {
         self.replica.lock().throttled.follower
     }
 
+    /// Returns whether this replica must stop fetching while the follower throttle is exceeded. An ISR member must not,
+    /// because the high watermark waits for it. Kafka exempts it only once it has caught up with each new leader.
+    pub fn waits_for_follower_throttle(&self) -> bool {
+        let replica = self.replica.lock();
+        replica.throttled.follower && !replica.state.is_in_sync()
+    }
+
     fn emit_out_of_range(&self, replica: &Replica, rejection: &FetchRejection, reader: &FetchOrigin) {
         if let (FetchRejection::OffsetOutOfRange { offset, .. }, FetchOrigin::Consumer { .. }) = (rejection, reader) {
             let (partition, offset, leading) = (self.id, *offset, replica.state.is_leader());

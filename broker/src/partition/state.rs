@@ -161,6 +161,11 @@ impl PartitionState {
         matches!(self.role, ReplicaRole::Leader(_))
     }
 
+    /// Returns whether the latest applied metadata has a leader, and this replica in the ISR.
+    pub fn is_in_sync(&self) -> bool {
+        self.is_in_sync
+    }
+
     /// Returns the leader according to the metadata, if any.
     pub fn leader(&self) -> Option<BrokerId> {
         self.leader

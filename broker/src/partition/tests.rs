@@ -388,6 +388,19 @@ fn replica_goes_offline_and_fails_delayed_produces_on_disk_error() {
 }
 
 #[test]
+fn follower_waits_for_its_throttle_only_outside_isr() {
+    run(|| async {
+        let fixture = Fixture::new(2).await;
+        fixture.configure(1, ThrottledRoles { leader: false, follower: true });
+        fixture.update(1, 0, 0, &[1, 3]);
+        assert!(fixture.partition.waits_for_follower_throttle());
+        fixture.update(3, 1, 1, &[1, 2, 3]);
+        assert!(!fixture.partition.waits_for_follower_throttle(), "the new leader cannot commit without this replica");
+        assert!(fixture.partition.is_throttled_follower(), "its bytes still count");
+    });
+}
+
+#[test]
 fn leader_throttles_out_of_sync_follower_when_quota_is_exceeded() {
     run(|| async {
         let fixture = Fixture::leading(&[1, 2]).await;

@@ -71,7 +71,7 @@ pub(super) struct Visit {
 impl FetchState {
     /// Returns the position to fetch from now, unless the partition is delayed.
     fn position(&mut self, is_throttle_exceeded: bool, now: Instant) -> Option<FollowerPosition> {
-        if is_throttle_exceeded && !self.caught_up && self.partition.is_throttled_follower() {
+        if is_throttle_exceeded && !self.caught_up && self.partition.waits_for_follower_throttle() {
             reachable!("a follower is throttled");
             self.not_before = Some(now + THROTTLE_DELAY);
         }
@@ -134,7 +134,7 @@ impl FetcherPartitions {
     /// Gives `session` the position of each partition that is not idle, and removes those that are delayed. Returns
     /// `None` if another fetcher has taken over.
     ///
-    /// While the throttle is exceeded, a throttled replica that has not caught up is delayed
+    /// While the throttle is exceeded, a throttled replica outside the ISR that has not caught up is delayed
     /// (`ReplicaFetcherThread.shouldFollowerThrottle`).
     pub(super) fn visit(
         &self,
