@@ -101,6 +101,24 @@ impl Partition {
         }
     }
 
+    /// Makes the leader epochs durable, so that they do not list the segments that are about to be deleted. A full disk
+    /// is not a failure, because the deletion must go ahead to free space.
+    pub async fn checkpoint_epochs(&self) {
+        let (written, directory) = {
+            let replica = self.replica.lock();
+            if matches!(replica.state.role(), ReplicaRole::Offline) {
+                return;
+            }
+            (replica.log.checkpoint_epochs(), self.directory())
+        };
+        if let Err(error) = written.await
+            && !error.is_disk_full()
+            && directory == self.directory()
+        {
+            self.on_failure(&error);
+        }
+    }
+
     /// Renames the files of the segments below the checkpointed log start offset. Returns them for removal after
     /// [`Partition::file_delete_delay`].
     pub fn delete_segments_below(&self, stored: Offset) -> DeletedFiles {

@@ -14,6 +14,7 @@
 
 use super::ReplicaManager;
 use crate::partition::Partition;
+use futures_util::future::join_all;
 use protocol::ids::WallMillis;
 use runtime::disk::DiskWork;
 use runtime::{task, time};
@@ -45,6 +46,10 @@ impl ReplicaManager {
             return;
         }
         let stored = self.checkpoint_log_starts(dir_index).await;
+        for partitions in retired.chunks(super::DISK_CONCURRENCY) {
+            let writes: Vec<_> = partitions.iter().map(|partition| partition.checkpoint_epochs()).collect();
+            join_all(writes).await;
+        }
         // A replica that moved in the meantime is checkpointed in another log directory.
         for partition in retired.into_iter().filter(|partition| partition.directory() == dir_index) {
             let Some(stored) = stored.get(partition.topic(), partition.id().partition) else { continue };

@@ -1,11 +1,13 @@
 //! Segment deletion for retention and DeleteRecords, and deletion of a whole log.
 //!
 //! Deletion takes three steps, so that a crash at any point leaves a log that can be opened and whose start offset has
-//! not moved back. The log start offset advances; the caller checkpoints it (`log-start-offset-checkpoint`); and the
-//! segments below it are renamed to `.deleted`. Their files are removed later, when responses no longer read from them.
+//! not moved back. The log start offset advances; the caller checkpoints it (`log-start-offset-checkpoint`) and the
+//! leader epochs; and the segments below it are renamed to `.deleted`. Their files are removed later, when responses no
+//! longer read from them.
 
 use super::Log;
 use crate::{
+    durability::{SyncPlan, SyncTask},
     error::LogError,
     event::LogEvent,
     recovery,
@@ -42,8 +44,8 @@ impl DeletedFiles {
 impl Log {
     /// Advances the log start offset past the oldest segments that breach `retention.ms` or `retention.bytes` and end
     /// at or below `high_watermark`. Rolls the active segment if it is among them. Returns whether any segments are now
-    /// below the log start offset, for any reason. If so, checkpoint that offset and then call
-    /// [`Self::delete_segments_below`].
+    /// below the log start offset, for any reason. If so, checkpoint that offset, await [`Self::checkpoint_epochs`] and
+    /// then call [`Self::delete_segments_below`].
     ///
     /// # Errors
     /// On an I/O error, which takes the log offline.
@@ -64,6 +66,14 @@ impl Log {
             self.set_log_start_offset(start)?;
         }
         Ok(self.segments_below(self.log_start_offset) > 0)
+    }
+
+    /// Returns a task that writes the leader epoch checkpoint, if it has changed. Await it before deleting segments:
+    /// without `log-start-offset-checkpoint`, only the first leader epoch tells recovery that they were not lost.
+    ///
+    /// If the disk is full the task fails, but the log stays online, so that the deletion can free space.
+    pub fn checkpoint_epochs(&self) -> SyncTask {
+        self.durability.task(SyncPlan { epochs: true, tolerates_full_disk: true, ..SyncPlan::default() })
     }
 
     /// Renames the files of the closed segments that end at or below `checkpointed` to `.deleted`, and returns them.

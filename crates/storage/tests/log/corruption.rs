@@ -404,6 +404,21 @@ fn recovery_reports_missing_records_when_first_segment_is_lost() {
 }
 
 #[test]
+fn recovery_does_not_report_expired_segments_as_missing_without_log_start_checkpoint() {
+    simulated(1, |disk, _device| async move {
+        let end = write_log(&disk).await.end();
+        let config = LogConfig { retention_ms: 1, ..tiny_config() };
+        let mut log = open(&disk, config, RecoveryMode::Clean).await.expect("log should open");
+        assert!(log.apply_retention(NOW, end).expect("disk is healthy"));
+        log.checkpoint_epochs().await.expect("disk is healthy");
+        log.delete_segments_below(end).expect("disk is healthy");
+        drop(log);
+        let log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
+        assert_eq!((log.log_start_offset(), log.log_end_offset(), missing_from(&log)), (end, end, None));
+    });
+}
+
+#[test]
 fn recovery_detects_segment_lost_after_earlier_repair() {
     simulated(1, |disk, device| async move {
         let model = write_log(&disk).await;
