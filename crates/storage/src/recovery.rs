@@ -153,8 +153,8 @@ pub(crate) async fn open(
         match load(disk, directory, partition, &config, (recovery, log_start_offset), (now, scope)).await {
             Ok(Ok(loaded)) => break loaded,
             // The loop terminates, because each repair reduces the corruption.
-            Ok(Err(corruption)) => {
-                scope.from = corruption.start_offset();
+            Ok(Err((corruption, all))) => {
+                scope = ScanScope { all: scope.all || all, from: corruption.start_offset() };
                 repair(disk, directory, partition, corruption).await?;
             }
             Err(LogError::Corrupt { path, position, reason }) if !scope.all => {
@@ -188,7 +188,7 @@ struct ScanScope {
     from: Offset,
 }
 
-/// Loads a log, or returns the corruption that must be repaired first.
+/// Loads a log, or returns the corruption to repair first and whether it interrupted a scan of all segments.
 async fn load(
     disk: &Disk,
     directory: &str,
@@ -196,7 +196,7 @@ async fn load(
     config: &LogConfig,
     (recovery, log_start_offset): (RecoveryMode, Offset),
     (now, scope): (WallMillis, ScanScope),
-) -> Result<Result<LoadedLog, LogDefect>, LogError> {
+) -> Result<Result<LoadedLog, (LogDefect, bool)>, LogError> {
     let loader = LogLoader {
         partition,
         disk: disk.clone(),
@@ -235,7 +235,8 @@ async fn load(
     let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), reason: error.to_string() };
     match loaded.map_err(failed)? {
         Ok(loaded) => Ok(Ok(loaded)),
-        Err(LoadError::NeedsRepair(corruption)) => Ok(Err(corruption)),
+        Err(LoadError::NeedsRepair(corruption)) => Ok(Err((corruption, false))),
+        Err(LoadError::FullScanNeedsRepair(corruption)) => Ok(Err((corruption, true))),
         Err(LoadError::Log(error)) => Err(error),
     }
 }
@@ -331,12 +332,18 @@ impl LogLoader {
         if is_open {
             scan_from = bases.len();
         }
+        let mut is_contradicted = false;
         match &stored_epochs {
-            Some(stored) if self.contradicts(stored, log_start_offset)? => (self.segments, scan_from) = (Vec::new(), 0),
+            Some(stored) if self.contradicts(stored, log_start_offset)? => {
+                (self.segments, scan_from, is_contradicted) = (Vec::new(), 0, true);
+            }
             Some(stored) => self.epochs = stored.clone(),
             None => self.epochs_from_headers()?,
         }
-        self.scan(&bases[scan_from..], stored_epochs.as_ref())?;
+        self.scan(&bases[scan_from..], stored_epochs.as_ref()).map_err(|error| match error {
+            LoadError::NeedsRepair(defect) if is_contradicted => LoadError::FullScanNeedsRepair(defect),
+            error => error,
+        })?;
         if self.segments.is_empty() {
             let segment = Segment::open(&self.disk, &self.directory, Offset::ZERO, OpenMode::CreateNew, self.now)?;
             self.segments.push(segment);

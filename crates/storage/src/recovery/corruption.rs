@@ -53,6 +53,9 @@ pub(super) enum LoadError {
     Log(LogError),
     /// The log must be repaired before the next attempt.
     NeedsRepair(LogDefect),
+    /// As `NeedsRepair`, and the next attempt must continue a scan of all segments: the repair may remove the batch
+    /// that caused the scan.
+    FullScanNeedsRepair(LogDefect),
 }
 
 impl From<LogError> for LoadError {

@@ -278,6 +278,22 @@ fn recovery_quarantines_corrupt_segment_when_log_is_marked_corrupt() {
 }
 
 #[test]
+fn recovery_validates_remaining_segments_after_dropping_batch_that_contradicts_epoch_checkpoint() {
+    simulated(1, |disk, device| async move {
+        let model = write_log(&disk).await;
+        // The last batch of leader epoch 0 gets epoch 2.
+        let position = 4 * model.batches[0].1.len() as u64 + 15;
+        assert!(device.corrupt(&segments(&device)[0], FileCorruption::FlipBit { position, bit: 1 }));
+        // Only a scan finds this flip, in the records of the batch at offset 14.
+        assert!(device.corrupt(&segments(&device)[1], FileCorruption::FlipBit { position: 80, bit: 1 }));
+        let log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
+        let present = base_offsets(&log);
+        assert!(!present.contains(&14) && present.contains(&16), "{present:?}");
+        assert_eq!(log.log_end_offset(), model.end());
+    });
+}
+
+#[test]
 fn recovery_keeps_other_segments_when_one_is_missing_empty_or_short() {
     for corruption in
         [FileCorruption::Remove, FileCorruption::LoseTail { length: 0 }, FileCorruption::LoseTail { length: 150 }]
