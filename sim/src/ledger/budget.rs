@@ -53,7 +53,19 @@ impl Ledger {
         tp: TopicPartition,
         at_risk: &BTreeMap<BrokerId, bool>,
     ) -> bool {
-        1 + self.others(broker, tp, at_risk).unclean < self.guaranteed_copies(tp)
+        let others = self.others(broker, tp, at_risk);
+        1 + others.unclean.len() < self.guaranteed_copies(tp) && self.has_complete_peer(broker, tp, &others.unclean)
+    }
+
+    /// Returns whether the ISR or the ELR has a member other than `broker` and those in `unclean`.
+    ///
+    /// `min.insync.replicas` alone does not ensure that. As in Kafka, cancelling a reassignment removes the adding
+    /// replicas from the ISR, however few members remain, and no replica takes their place in the ELR. A cancellation
+    /// may also follow the fault, so a budget that withholds faults does not rely on an adding replica.
+    fn has_complete_peer(&self, broker: BrokerId, tp: TopicPartition, unclean: &BTreeSet<BrokerId>) -> bool {
+        let Some(state) = self.image.partition(tp) else { return true };
+        let counts = |id: &BrokerId| self.budget == Budget::Beyond || !state.adding_replicas.contains(id);
+        state.isr.iter().chain(&state.elr).any(|id| *id != broker && !unclean.contains(id) && counts(id))
     }
 
     /// Returns whether `broker` may lose all its data, which adds one replica with data loss to each of its partitions.
@@ -218,17 +230,17 @@ impl Ledger {
     }
 
     fn others(&self, broker: BrokerId, partition: TopicPartition, at_risk: &BTreeMap<BrokerId, bool>) -> OtherReplicas {
-        let mut others = OtherReplicas { unclean: 0, lossy: false };
+        let mut others = OtherReplicas { unclean: BTreeSet::new(), lossy: false };
         for (id, node) in self.nodes.iter().filter(|(id, _)| **id != broker) {
             let (risk, corrupt) = (at_risk.get(id), self.corruption.contains_key(&(*id, partition)));
             let Some(replica) = node.replicas.get(&partition) else {
-                others.unclean += usize::from(corrupt);
+                others.unclean.extend(corrupt.then_some(*id));
                 others.lossy |= corrupt;
                 continue;
             };
             // A broker that runs without a directory has an unclean start ahead of it.
             let may_crash = risk.is_some() || node.directory_fault.is_some();
-            others.unclean += usize::from(replica.unclean || may_crash || corrupt);
+            others.unclean.extend((replica.unclean || may_crash || corrupt).then_some(*id));
             others.lossy |= replica.lost_data || risk == Some(&true) || corrupt;
         }
         others
@@ -311,8 +323,8 @@ impl Ledger {
 
 /// The data loss that the other replicas of a partition have already suffered.
 struct OtherReplicas {
-    /// The number of replicas that cannot be relied on to still have their data.
-    unclean: usize,
+    /// The replicas that cannot be relied on to still have their data.
+    unclean: BTreeSet<BrokerId>,
     /// Whether any of them lost data, or is at risk of losing data.
     lossy: bool,
 }
@@ -324,6 +336,7 @@ mod tests {
         event::{ClusterEvent, Impairment},
         invariants::fixture::{Fixture, NoInvariant, orders},
     };
+    use metadata::record::Record;
     use storage::event::AppendOrigin;
 
     /// Returns a fixture with three replicas of one partition, led by broker 1.
@@ -368,6 +381,31 @@ mod tests {
         };
         assert!(!may_lose_disk("directory-unreadable", 2));
         assert!(may_lose_disk("directory-unreadable", 3) && may_lose_disk("pause", 2));
+    }
+
+    #[test]
+    fn replica_may_lose_disk_only_when_another_complete_replica_survives_cancellation() {
+        let may_lose_disk = |broker: i32, isr: &[i32], elr: &[i32], adding: &[i32]| {
+            let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
+            let change = Record::PartitionChange {
+                topic_id: orders().topic_id,
+                partition: orders().partition,
+                isr: ids(isr),
+                elr: ids(elr),
+                last_known_elr: None,
+                leader: None,
+                leader_recovery_state: None,
+                replicas: None,
+                adding_replicas: ids(adding),
+                removing_replicas: None,
+            };
+            let ledger = fixture().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).record(change).ledger;
+            ledger.may_lose_disk(BrokerId(broker), &BTreeMap::new())
+        };
+        assert!(may_lose_disk(1, &[1, 3], &[], &[]) && may_lose_disk(1, &[1], &[2], &[]));
+        assert!(!may_lose_disk(1, &[1], &[], &[]), "a cancellation has left one complete replica");
+        assert!(!may_lose_disk(1, &[1, 3], &[], &[3]), "a cancellation would delete the other one");
+        assert!(may_lose_disk(2, &[1], &[], &[]) && may_lose_disk(3, &[1, 3], &[], &[3]));
     }
 
     #[test]
