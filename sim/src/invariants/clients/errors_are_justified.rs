@@ -86,9 +86,11 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, assignment, consumer_join, elected, list_groups, list_offsets, unknown_member},
+        invariants::fixture::{
+            Fixture, assignment, consumer_join, elected, in_sync, list_groups, list_offsets, unknown_member,
+        },
     };
-    use broker::group_coordinator::OFFSETS_TOPIC;
+    use broker::{event::ReplicaEvent, group_coordinator::OFFSETS_TOPIC};
     use groups::record::Record;
     use protocol::error_code::ErrorCode;
 
@@ -110,6 +112,19 @@ mod tests {
         let crashed = |broker| leading().inject(ClusterEvent::Crashed { broker, power: false });
         assert_eq!(crashed(1).exchange(1, not_leader()).verdict, Ok(()));
         assert!(crashed(3).exchange(1, not_leader()).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_too_few_replicas_from_former_leader_but_not_from_follower() {
+        let too_few = || list_offsets(ErrorCode::NotEnoughReplicasAfterAppend, -1);
+        let replaced = || {
+            let next = leading().ledger.image.offset();
+            let published = || ReplicaEvent::MetadataImage { next, digest: 0 };
+            let fixture = leading().replica(1, published()).record(elected(2, None)).record(in_sync(&[1, 2, 3]));
+            fixture.lead(2, 1, 0).high_watermark(2, 1, 0, &[1, 2, 3], &[1, 2, 3]).replica(3, published()).wait(5)
+        };
+        assert_eq!(replaced().exchange(1, too_few()).verdict, Ok(()));
+        assert!(replaced().exchange(3, too_few()).verdict.is_err());
     }
 
     #[test]

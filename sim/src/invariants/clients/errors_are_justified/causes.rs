@@ -56,6 +56,10 @@ impl<'a> ErrorResponse<'a> {
             Cause::NotLeading => {
                 self.served().is_some_and(|tp| tp.is_none_or(|tp| ledger.leading_since(exchange.broker, tp) >= from))
             }
+            Cause::FormerLeader => self.served().flatten().is_some_and(|tp| {
+                let leads = |image: &Image| image.partition(tp).is_some_and(|it| it.leader == Some(exchange.broker));
+                self.oldest_image().is_some_and(leads) && !leads(&ledger.image)
+            }),
             Cause::Loading => exchange.is(&LISTINGS) && self.loads_any(),
             Cause::NoLeader => exchange.is(&LOOKUPS) && self.lacks_leader(),
             Cause::OtherLeaderEpoch => self.has_other_leader_epoch(),

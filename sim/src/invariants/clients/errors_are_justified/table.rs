@@ -13,6 +13,8 @@ pub(super) enum Cause {
     AnswerOf(&'static [ApiKey]),
     /// The broker has not been the undisturbed leader of the partition, or the loaded coordinator, all the time.
     NotLeading,
+    /// The broker may not know that the partition has a new leader, and then answers from its own last ISR.
+    FormerLeader,
     /// One of the broker's coordinators is loading.
     Loading,
     /// The partition that the client looks up may have no leader in the broker's metadata.
@@ -86,9 +88,9 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         &[E::UnknownTopicOrPartition, E::UnknownTopicId, E::InconsistentTopicId],
         &[NoSuchTopic, BrokerDisturbed, RestoredMetadata],
     ),
-    (&[E::NotEnoughReplicas], &[NotCommitting, CoordinatorUnreachable, TransactionChanging, Injected]),
-    (&[E::NotEnoughReplicasAfterAppend], &[NotCommitting]),
-    (&[E::RequestTimedOut], &[NotCommitting, CoordinatorUnreachable, ControllerUnreachable, Injected]),
+    (&[E::NotEnoughReplicas], &[NotCommitting, FormerLeader, CoordinatorUnreachable, TransactionChanging, Injected]),
+    (&[E::NotEnoughReplicasAfterAppend], &[NotCommitting, FormerLeader]),
+    (&[E::RequestTimedOut], &[NotCommitting, FormerLeader, CoordinatorUnreachable, ControllerUnreachable, Injected]),
     (&[E::NetworkException], &[CoordinatorUnreachable]),
     (
         &[E::KafkaStorageError],
