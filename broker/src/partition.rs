@@ -27,6 +27,7 @@ pub mod rejection;
 pub mod replicating;
 mod stalls;
 pub mod state;
+mod throttling;
 pub mod transactions;
 
 pub use stalls::{STALL_POLL_INTERVAL, STALL_WAIT_MAX};
