@@ -15,6 +15,7 @@
 
 mod corruption;
 mod cross_checks;
+mod epoch_checkpoint;
 mod epochs;
 mod leftovers;
 mod partition_metadata;
@@ -33,7 +34,7 @@ pub(crate) use producers::{load_producers, read_snapshot};
 
 use crate::{
     config::LogConfig,
-    durability::{Durability, EPOCHS_FILE},
+    durability::Durability,
     error::LogError,
     event::LogEvent,
     leader_epochs::LeaderEpochs,
@@ -42,7 +43,6 @@ use crate::{
     segment::{Segment, stem},
 };
 use corruption::{LoadError, LogDefect, repair};
-use epochs::assign_epoch;
 use partition_metadata::PARTITION_METADATA;
 use protocol::ids::{Offset, TopicPartition, WallMillis};
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
@@ -465,25 +465,6 @@ impl LogLoader {
         }
     }
 
-    fn read_epochs(&self) -> Result<Option<LeaderEpochs>, LogError> {
-        let path = format!("{}/{EPOCHS_FILE}", self.directory);
-        let Some(bytes) = read_if_present(&self.disk, &path)? else { return Ok(None) };
-        match LeaderEpochs::parse(&String::from_utf8_lossy(&bytes)) {
-            // Treat an empty file as missing, because it may have lost its contents. If the log has no epochs, the
-            // rebuild finds none.
-            Ok(epochs) if epochs.entries().is_empty() => Ok(None),
-            Ok(epochs) if epochs.encode().as_bytes() == bytes => Ok(Some(epochs)),
-            Ok(_) => {
-                tracing::warn!(path, "leader epoch checkpoint has conflicting entries: rebuilding it from the log");
-                Ok(None)
-            }
-            Err(reason) => {
-                tracing::warn!(path, reason, "leader epoch checkpoint is malformed: rebuilding it from the log");
-                Ok(None)
-            }
-        }
-    }
-
     /// Opens the first `count` segments, which need no scan, and rebuilds their indexes if necessary.
     fn open_closed(&mut self, bases: &[Offset], count: usize) -> Result<(), LoadError> {
         for (at, base) in bases[..count].iter().enumerate() {
@@ -567,17 +548,6 @@ impl LogLoader {
             );
         }
         Ok(opened)
-    }
-
-    /// Rebuilds the leader epochs from the batch headers of the segments that are already open.
-    fn epochs_from_headers(&mut self) -> Result<(), LogError> {
-        for segment in &self.segments {
-            let mut headers = segment.headers(0, segment.size);
-            while let Some((header, _)) = headers.next()? {
-                assign_epoch(&mut self.epochs, &header);
-            }
-        }
-        Ok(())
     }
 }
 
