@@ -33,7 +33,8 @@ impl Partition {
     }
 
     /// Returns whether this replica must stop fetching while the follower throttle is exceeded. An ISR member must not,
-    /// because the high watermark waits for it. Kafka exempts it only once it has caught up with each new leader.
+    /// because the high watermark waits for it. Kafka exempts it only once it has caught up with each new leader
+    /// (`RemoteLeaderEndPoint.shouldFollowerThrottle`).
     pub fn waits_for_follower_throttle(&self) -> bool {
         let replica = self.replica.lock();
         replica.throttled.follower && !replica.state.is_in_sync()
