@@ -49,6 +49,8 @@ pub enum Exemption {
     RecreatedTopic,
     /// The scenario shortens `producer.id.expiration.ms`.
     ExpiredProducer,
+    /// A producer's later batches were lost, and its earlier ones are below the leader's log start offset.
+    ForgottenProducer,
     /// A move between log directories is throttled, or waits for the repair of its log.
     SlowMove,
     /// A replica lost a tombstone or a marker in a power loss or a restore, and its leader has removed it since.

@@ -192,6 +192,16 @@ impl Ledger {
         lost.any(|other| other.id == producer.id && other.epoch >= producer.epoch)
     }
 
+    /// Returns whether a leader may accept a gap in a producer's sequence, and counts the exemption. The partition must
+    /// have lost batches of the producer, and the last one that remains, which ends at `end`, must be deleted: a replica
+    /// that started at the log start offset has no state of the producer, and accepts any sequence (KIP-360).
+    pub fn excuses_sequence_gap(&self, tp: TopicPartition, producer: ProducerIdAndEpoch, end: Offset) -> bool {
+        let leader = self.committed.get(&tp).and_then(|committed| self.replica(committed.leader?.0, tp));
+        leader.is_some_and(|leader| end <= leader.log_start_offset)
+            && self.has_lost_batch_of(tp, producer)
+            && self.exempt(Exemption::ForgottenProducer)
+    }
+
     /// Returns whether the record at this offset was aborted by a marker that is now lost, and counts the exemption.
     pub fn excuses_abort(&self, tp: TopicPartition, offset: Offset) -> bool {
         let transaction = self.committed.get(&tp).and_then(|it| it.transactions.of(it.log.containing(offset)?));

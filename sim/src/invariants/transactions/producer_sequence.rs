@@ -6,7 +6,7 @@
 //! committed batch. As in Kafka, a partition that has held records accepts any first sequence from a new producer
 //! (KIP-360), unless its transaction has version 2 (KAFKA-18202). Markers and a group's offsets have no sequence
 //! numbers, but a marker may start a new epoch. An expired producer may start an epoch again only if its coordinator
-//! has lost state.
+//! has lost state. A producer may skip lost batches only if all of its earlier ones are deleted.
 
 use crate::{
     event::observed::{EventKinds, ObservedEvent},
@@ -24,6 +24,8 @@ use transactions::metadata::TransactionState;
 pub struct ProducerSequence {
     /// The current epoch and the next expected sequence number of each producer, by partition.
     next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
+    /// The offset after the latest batch of each producer, by partition.
+    ends: BTreeMap<(TopicPartition, ProducerId), Offset>,
 }
 
 impl Invariant for ProducerSequence {
@@ -47,6 +49,7 @@ impl Invariant for ProducerSequence {
         if let Some(tp) = ledger.newly_lost {
             // The remaining batches were checked when they were committed, and a lost one leaves a gap.
             self.next.retain(|(other, _), _| *other != tp);
+            self.ends.retain(|(other, _), _| *other != tp);
             ledger.committed[&tp].log.all().iter().for_each(|batch| drop(self.append(ledger, &tp, batch)));
             return Ok(());
         }
@@ -61,6 +64,7 @@ impl ProducerSequence {
             return Ok(());
         }
         let key = (*partition, batch.producer_id);
+        let previous_end = self.ends.insert(key, batch.end());
         if let BatchKind::Control(_) = batch.kind {
             if self.next.get(&key).is_none_or(|(epoch, _)| *epoch < batch.producer_epoch) {
                 self.next.insert(key, (batch.producer_epoch, Sequence(0)));
@@ -96,16 +100,16 @@ impl ProducerSequence {
             None if batch.base_offset > Offset::ZERO && !has_version_2() => None,
             None => Some(Sequence(0)),
         };
-        if expected.is_some_and(|expected| expected != batch.base_sequence) {
-            return Err(format!(
-                "{partition}: producer {} wrote sequence {} at offset {}, but {} was expected",
-                batch.producer_id,
-                batch.base_sequence,
-                batch.base_offset,
-                expected.expect("checked above")
-            ));
+        let Some(expected) = expected.filter(|expected| *expected != batch.base_sequence) else { return Ok(()) };
+        if expected < batch.base_sequence
+            && previous_end.is_some_and(|end| ledger.excuses_sequence_gap(*partition, batch.producer(), end))
+        {
+            return Ok(());
         }
-        Ok(())
+        Err(format!(
+            "{partition}: producer {} wrote sequence {} at offset {}, but {expected} was expected",
+            batch.producer_id, batch.base_sequence, batch.base_offset
+        ))
     }
 }
 
@@ -183,6 +187,22 @@ mod tests {
             fixture.commit_batch(orders(), producer(2, 0), Sequence(5), BatchKind::Transactional).verdict
         };
         assert!(first(TransactionVersion::V0).is_ok() && first(TransactionVersion::V2).is_err());
+    }
+
+    #[test]
+    fn check_allows_gap_only_if_later_batches_are_lost_and_earlier_ones_are_deleted() {
+        let verdict = |kept, log_start, sequence| {
+            let write = |fixture: Fixture<_>, sequence| {
+                fixture.commit_batch(orders(), producer(1, 0), Sequence(sequence), BatchKind::Plain)
+            };
+            let fixture = (0..4).fold(Fixture::new(ProducerSequence::default()).cluster(), write);
+            let deleted = LogEvent::StartAdvanced { partition: orders(), to: Offset(log_start), kept_bytes: 0 };
+            write(fixture.truncate(1, 4, kept).log(1, deleted).elect_uncleanly(1, 0, kept), sequence).verdict
+        };
+        assert_eq!(verdict(2, 2, 4), Ok(()));
+        assert!(verdict(2, 1, 4).is_err(), "the leader has a batch of the producer");
+        assert!(verdict(4, 4, 6).is_err(), "nothing was lost");
+        assert!(verdict(2, 2, 1).is_err(), "a duplicate is not a gap");
     }
 
     #[test]

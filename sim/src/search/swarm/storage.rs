@@ -1,5 +1,6 @@
 //! Pure. Adds the rare events of storage to a generated scenario: moves between log directories, corrupt files of every
-//! kind, disks that are away for a while, and copies of a log whose tombstones and markers expire within a second.
+//! kind, disks that are away for a while, copies of a log whose tombstones and markers expire within a second, and a
+//! log start offset inside a batch.
 //!
 //! Every draw uses separate keys, so seeds without these events are unaffected.
 
@@ -33,6 +34,9 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
     if draws.chance("storage-away", 0, 14) {
         storage.directory_away();
+    }
+    if draws.chance("storage-deletion", 0, 4) {
+        storage.deletion_inside_batch();
     }
 }
 
@@ -158,6 +162,22 @@ impl Storage<'_> {
             self.fault(kind, &node, at, self.draws.log_between("away-lasts", directory, 3_000, 12_000));
             self.scenario.timeline.last_mut().expect("a step was added").set_amount(Some(directory as i64));
         }
+    }
+
+    /// Deletes records past the log end of an absent follower. The producer lingers, so that the offset is mostly inside
+    /// a batch: otherwise most batches have one record.
+    fn deletion_inside_batch(&mut self) {
+        let topic = &self.scenario.topics[0];
+        if topic.properties.get("cleanup.policy").is_some_and(|policy| policy == "compact") {
+            return;
+        }
+        let at = self.time("deletion-at", 0);
+        let offset = self.records_per_s() * (at + 2_000) / 1_000 / topic.partitions as u64;
+        let producer = &mut self.scenario.workloads[0];
+        producer.waits = false;
+        producer.properties.set("linger.ms", 500);
+        self.fault("restart", &format!("follower of {}", self.partition(0)), at - 2_000, 8_000);
+        self.operation(format!("delete {} to {offset}", self.partition(0)), at + 5_000);
     }
 
     /// Compacts the first topic, with keys that live for seconds. In all compacted topics, tombstones and markers then
