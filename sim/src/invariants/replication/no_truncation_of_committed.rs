@@ -5,8 +5,9 @@
 //!
 //! - The batch was uncommitted when a leader without it was elected, and a later leader has the batch and commits it. A
 //!   replica that still follows the intermediate leader truncates the batch and fetches it again.
-//! - The replica lost a record in the middle of its log, and truncates there to fetch it again. If the topic is
-//!   compacted, it may also truncate to its log start offset until it is back in the ISR.
+//! - The replica lost a record in the middle of its log, and truncates there to fetch it again, or to its log
+//!   start offset if that is inside the gap. If the topic is compacted, it may always truncate to its log start offset
+//!   until it is back in the ISR.
 //! - The replica empties a compacted log because another replica has cleaned or lost records that it has not fetched
 //!   yet. They may have included a tombstone or marker that its own records need.
 //! - Compaction has removed the batch, and a bit has flipped in the leader's `leader-epoch-checkpoint`. No batch can
@@ -101,6 +102,18 @@ fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset:
     is_committed && (!has || is_corrupt) && is_ineligible(ledger, broker, partition)
 }
 
+/// Returns whether `offset` is a replica's log start offset, inside a gap that has a hole after it. A gap spans from the
+/// first lost record to the last, so it may enclose valid batches.
+fn starts_inside_gap(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
+    let Some(replica) = ledger.replica(broker, partition).filter(|it| it.log_start_offset == offset) else {
+        return false;
+    };
+    let mut gaps = replica.missing.iter().filter(|(from, _)| *from < offset);
+    gaps.any(|(_, to)| {
+        (offset.0..to.0.min(replica.log_end_offset.0)).any(|at| is_hole(ledger, broker, partition, Offset(at)))
+    })
+}
+
 impl Invariant for NoTruncationOfCommitted {
     fn name(&self) -> &'static str {
         "no_truncation_of_committed"
@@ -135,6 +148,7 @@ impl Invariant for NoTruncationOfCommitted {
             return Ok(());
         };
         let is_repair = is_hole(ledger, observed.broker, *partition, to)
+            || starts_inside_gap(ledger, observed.broker, *partition, to)
             || self.restarts_compacted_log(ledger, observed.broker, *partition, to);
         for batch in replica.log.between(to, Offset(i64::MAX)) {
             let kept = committed.log.at(batch.base_offset);
@@ -236,6 +250,24 @@ mod tests {
         };
         assert!(truncates(&[1, 3]).is_ok());
         assert!(truncates(&[1, 2, 3]).is_err());
+    }
+
+    #[test]
+    fn check_allows_truncation_to_log_start_only_inside_gap_with_later_hole() {
+        let truncates = |held: &[i64], gap: (i64, i64), isr: &[i32]| {
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+            let fixture = (0..5).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
+            let fixture = fixture.high_watermark(1, 0, 5, &[1, 3], &[1, 3]).record(in_sync(isr));
+            let mut fixture = held.iter().fold(fixture, |it, at| it.append(2, *at, 0, 9, AppendOrigin::Follower));
+            let replicas = &mut fixture.ledger.nodes.get_mut(&BrokerId(2)).expect("broker 2 runs").replicas;
+            let replica = replicas.get_mut(&orders()).expect("broker 2 has appended");
+            (replica.log_start_offset, replica.missing) = (Offset(2), vec![(Offset(gap.0), Offset(gap.1))]);
+            fixture.truncate(2, 5, 2).verdict.is_ok()
+        };
+        assert!(truncates(&[0, 2, 4], (1, 4), &[1, 3]));
+        assert!(!truncates(&[0, 2, 4], (1, 4), &[1, 2, 3]), "the replica is in the ISR");
+        assert!(!truncates(&[0, 2, 3, 4], (1, 4), &[1, 3]), "only deleted records are lost");
+        assert!(!truncates(&[0, 1, 2, 4], (3, 4), &[1, 3]), "the gap starts later");
     }
 
     #[test]
