@@ -104,6 +104,10 @@ pub struct Health {
     voters: BTreeSet<BrokerId>,
     /// When the metadata of each partition, or its leader's view of the ISR, last changed.
     changed_at: BTreeMap<TopicPartition, u64>,
+    /// When a leader last received a fetch of each follower.
+    fetched_at: BTreeMap<(BrokerId, TopicPartition), u64>,
+    /// `replica.lag.time.max.ms`.
+    replica_lag_max: u64,
     /// When each replica last changed its role, or loaded a coordinator.
     role_changed_at: BTreeMap<(BrokerId, TopicPartition), u64>,
     /// The leader epoch in which each replica last loaded a coordinator.
@@ -125,6 +129,7 @@ impl Health {
         self.cluster = scenario.cluster.clone();
         let delays = DELAYS_MAX * self.cluster.delay_us.1 * 1_000;
         self.waits = delays + WAITS.iter().map(|name| self.timeout(name)).sum::<u64>();
+        self.replica_lag_max = self.timeout("replica.lag.time.max.ms");
         self.allowance = scenario.failover_allowance().as_nanos() as u64;
         let of_nodes = self.cluster.nodes().into_iter().map(|id| self.cluster.properties_of(id));
         let limits =
@@ -228,6 +233,9 @@ impl Health {
             ReplicaEvent::IsrProposed { partition, .. } | ReplicaEvent::IsrCommitted { partition, .. } => {
                 self.changed_at.insert(*partition, now);
             }
+            ReplicaEvent::FollowerFetched { partition, follower, .. } => {
+                self.fetched_at.insert((*follower, *partition), now);
+            }
             ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, .. } => {
                 self.coordinator_loaded((broker, *partition), *leader_epoch, now);
             }
@@ -330,7 +338,21 @@ impl Ledger {
     /// Returns the time since which a partition's leader and ISR have been able to commit records, or [`NEVER`].
     pub fn committing_since(&self, tp: TopicPartition) -> u64 {
         let isr = self.image.partition(tp).map(|state| &state.isr[..]).unwrap_or_default();
-        self.writable_since(tp).max(self.health.calm_since(isr))
+        self.writable_since(tp).max(self.health.calm_since(isr)).max(self.waits_for_joining_until(tp))
+    }
+
+    /// Returns the time until which a disturbed follower outside the ISR may hold back the high watermark. A leader waits
+    /// for an unfenced follower that has recently caught up (`Partition.shouldWaitForReplicaToJoinIsr`).
+    fn waits_for_joining_until(&self, tp: TopicPartition) -> u64 {
+        let Some((state, leader)) = self.image.partition(tp).and_then(|state| Some((state, state.leader?))) else {
+            return 0;
+        };
+        let until = |id: &BrokerId| {
+            let recent_until = self.health.fetched_at.get(&(*id, tp))? + self.health.replica_lag_max;
+            Some(recent_until.min(self.health.calm_since(&[leader, *id])))
+        };
+        let joining = state.replicas.iter().filter(|id| !state.isr.contains(id) && self.image.is_active(**id));
+        joining.filter_map(until).max().unwrap_or(0)
     }
 
     /// Returns the time since which a partition's leader has accepted records with `acks=all`, or [`NEVER`].
@@ -360,5 +382,34 @@ impl Ledger {
         }
         nodes.extend(parties);
         since.max(self.health.calm_since(&nodes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, NoInvariant, in_sync, orders};
+    use protocol::ids::BrokerEpoch;
+
+    #[test]
+    fn follower_outside_isr_delays_commits_only_while_it_is_disturbed_and_fetches() {
+        let is_committing = |link, silent_seconds| {
+            let fixture = Fixture::new(NoInvariant).cluster().record(in_sync(&[1, 2]));
+            let mut fixture = fixture.lead(1, 0, 0).high_watermark(1, 0, 0, &[1, 2], &[1, 2]).wait(5);
+            fixture.ledger.health.replica_lag_max = 2 * SECOND;
+            let slow = ClusterEvent::FaultBegan { id: 1, kind: "slow-link", what: String::new(), impairs: link };
+            let fetched = || ReplicaEvent::FollowerFetched {
+                partition: orders(),
+                leader_epoch: LeaderEpoch(0),
+                follower: BrokerId(3),
+                broker_epoch: BrokerEpoch(3),
+                fetch_offset: Offset::ZERO,
+            };
+            let ledger = fixture.inject(slow).replica(1, fetched()).ledger;
+            ledger.committing_since(orders()) <= ledger.now + silent_seconds * SECOND
+        };
+        assert!(!is_committing(Impairment::Link(3, 1), 1));
+        assert!(is_committing(Impairment::Link(3, 1), 3));
+        assert!(is_committing(Impairment::Link(3, 2), 0));
     }
 }

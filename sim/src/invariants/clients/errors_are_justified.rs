@@ -87,12 +87,14 @@ mod tests {
     use crate::{
         event::ClusterEvent,
         invariants::fixture::{
-            Fixture, assignment, consumer_join, elected, in_sync, list_groups, list_offsets, unknown_member,
+            Fixture, assignment, consumer_join, elected, in_sync, init_producer_id, list_groups, list_offsets,
+            producer, transaction, unknown_member,
         },
     };
     use broker::{event::ReplicaEvent, group_coordinator::OFFSETS_TOPIC};
     use groups::record::Record;
-    use protocol::error_code::ErrorCode;
+    use protocol::{error_code::ErrorCode, transaction::TRANSACTION_STATE_TOPIC};
+    use transactions::metadata::TransactionState;
 
     fn leading() -> Fixture<ErrorsAreJustified> {
         Fixture::new(ErrorsAreJustified::default()).cluster().lead(1, 0, 0).wait(5)
@@ -137,6 +139,18 @@ mod tests {
             *topic_id = fixture().ledger.image.topic_by_name(OFFSETS_TOPIC).unwrap().id;
         }
         assert_eq!(fixture().record(election).exchange(2, loading()).verdict, Ok(()));
+    }
+
+    #[test]
+    fn check_allows_concurrent_transactions_while_committed_state_is_prepared() {
+        let verdict = |committed| {
+            let fixture = Fixture::new(ErrorsAreJustified::default()).coordinator(TRANSACTION_STATE_TOPIC);
+            let never_committed = Some(transaction(TransactionState::Empty, producer(1, 1)));
+            let fixture = fixture.stored(committed, producer(1, 0)).written(1, "payments", never_committed);
+            fixture.wait(5).exchange(1, init_producer_id(ErrorCode::ConcurrentTransactions)).verdict
+        };
+        assert_eq!(verdict(TransactionState::PrepareAbort), Ok(()));
+        assert!(verdict(TransactionState::CompleteAbort).is_err());
     }
 
     #[test]

@@ -95,7 +95,9 @@ impl<'a> ErrorResponse<'a> {
             }),
             Cause::TransactionChanging => self.entry.transactional_id.is_some_and(|id| {
                 let written = ledger.transactions.last_written(id);
+                // The last record may come from a deposed coordinator, whose successor has the committed state.
                 written.is_some_and(|(at, state)| at >= from || state.is_some_and(|it| it.prepared().is_some()))
+                    || ledger.transactions.get(id).is_some_and(|stored| stored.state.prepared().is_some())
             }),
             Cause::OpenTransaction => {
                 ledger.transactions.written_at() >= from || ledger.transactions.all().any(|(_, it)| is_in_progress(it))
