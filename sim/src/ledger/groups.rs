@@ -102,6 +102,19 @@ impl GroupLogs {
         }
     }
 
+    /// Removes the batches that end after `to`.
+    pub(super) fn truncate(&mut self, partition: TopicPartition, to: Offset) {
+        let Some(batches) = self.partitions.get_mut(&partition) else { return };
+        let kept = batches.partition_point(|batch| batch.end <= to);
+        if kept < batches.len() {
+            batches.truncate(kept);
+            for index in self.indexes.values_mut().filter_map(|indexes| indexes.get_mut(&partition)) {
+                index.all.retain(|at| *at < kept);
+                index.membership.retain(|at| *at < kept);
+            }
+        }
+    }
+
     /// Makes a batch the last one of the log.
     fn push(
         &mut self,
@@ -111,15 +124,9 @@ impl GroupLogs {
         contents: BatchContents,
     ) {
         let Range { start: base_offset, end } = at;
+        self.truncate(partition, base_offset);
         let batches = self.partitions.entry(partition).or_default();
-        let kept = batches.partition_point(|batch| batch.end <= base_offset);
-        if kept < batches.len() {
-            batches.truncate(kept);
-            for index in self.indexes.values_mut().filter_map(|indexes| indexes.get_mut(&partition)) {
-                index.all.retain(|at| *at < kept);
-                index.membership.retain(|at| *at < kept);
-            }
-        }
+        let kept = batches.len();
         let records = match &contents {
             BatchContents::Plain(records) => records.clone(),
             BatchContents::Marker(id, TransactionResult::Commit) => offsets::taking_effect(batches, *id).into(),

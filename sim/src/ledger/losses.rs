@@ -23,6 +23,8 @@ pub(super) struct PartitionLoss {
     batches: BTreeMap<(Offset, LeaderEpoch), Batch>,
     /// When the latest of them was lost, in nanoseconds.
     at: u64,
+    /// At how many different times batches were lost.
+    times: u32,
     /// Those that were given up without an operator's request or a config that permits it.
     unrequested: Vec<Batch>,
     /// The brokers that may still have lost batches, or follow a leader that has.
@@ -33,6 +35,13 @@ pub(super) struct PartitionLoss {
     has_compacted: bool,
     /// The offsets that a leader had lost before it committed later ones.
     uncommitted_gaps: Vec<Range<Offset>>,
+}
+
+impl PartitionLoss {
+    fn happened_at(&mut self, now: u64) {
+        self.times += u32::from(self.times == 0 || self.at != now);
+        self.at = now;
+    }
 }
 
 impl Ledger {
@@ -50,7 +59,8 @@ impl Ledger {
         let end = kept.last().map_or(Offset::ZERO, Batch::end);
         let high_watermark = committed.true_high_watermark.min(end.max(first)).min(own.log_end_offset);
         let loss = self.losses.entry(tp).or_default();
-        (loss.at, loss.has_gap) = (self.now, loss.has_gap || end > first);
+        loss.happened_at(self.now);
+        loss.has_gap |= end > first;
         loss.has_compacted |= self.cleaned.get(&tp).is_some_and(|cleaned| cleaned.compared_to > first);
         loss.batches.extend(lost.iter().map(|batch| ((batch.base_offset, batch.leader_epoch), *batch)));
         match self.unclean_requests.contains_key(&tp) {
@@ -75,7 +85,9 @@ impl Ledger {
         let Some(own) = self.replica(leader, tp) else { return };
         let is_inside = |(_, to): &&(Offset, Offset)| end < *to && *to < own.log_end_offset;
         let gaps: Vec<_> = own.missing.iter().filter(is_inside).map(|(from, to)| end.max(*from)..*to).collect();
-        if !gaps.is_empty() {
+        if let Some(first) = gaps.iter().map(|gap| gap.start).min() {
+            // `adopt_group_batches` then adds those of the later batches that the leader has.
+            self.groups.truncate(tp, first);
             self.losses.entry(tp).or_default().uncommitted_gaps.extend(gaps);
         }
     }
@@ -96,7 +108,7 @@ impl Ledger {
         loss.superseded.extend(followers);
         for batch in lost {
             if loss.batches.insert((batch.base_offset, batch.leader_epoch), batch).is_none() {
-                loss.at = self.now;
+                loss.happened_at(self.now);
             }
         }
         first
@@ -145,8 +157,13 @@ impl Ledger {
         self.is_lost(tp, offset) && self.exempt(Exemption::LostRecord)
     }
 
+    /// Returns at how many different times the partition has lost batches.
+    pub fn loss_count(&self, tp: TopicPartition) -> u32 {
+        self.losses.get(&tp).map_or(0, |loss| loss.times)
+    }
+
     /// Returns when the partition last lost a batch, in nanoseconds.
-    pub fn lost_at(&self, tp: TopicPartition) -> Option<u64> {
+    fn lost_at(&self, tp: TopicPartition) -> Option<u64> {
         self.losses.get(&tp).map(|loss| loss.at)
     }
 

@@ -58,8 +58,9 @@ impl SimCluster {
         let operate = |what| observe::emit(|| ClusterEvent::Operation { what });
         for (disk, directory) in logs {
             operate(format!("move the older {directory} of node {id} away"));
-            // If the disk fails now, the node refuses again.
-            Disk::simulated(disk).remove_directory(&directory).ok();
+            // A move is atomic, whereas a power loss can leave half of a deleted log. If the disk fails now, or a power
+            // loss undoes the move, the node refuses again.
+            Disk::simulated(disk).rename(&directory, &storage::directory::stray_name(&directory)).ok();
         }
         for CorruptFile { disk, path, flip, .. } in files {
             if FileKind::of(&path) == Some(FileKind::Quorum) {

@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct PollsInOrder {
     last: BTreeMap<(u32, NamedPartition), Offset>,
-    /// The time of the loss that last explained a consumer's change of position.
-    repositioned: BTreeMap<(u32, NamedPartition), Option<u64>>,
+    /// How often a loss has explained a consumer's change of position.
+    repositioned: BTreeMap<(u32, NamedPartition), u32>,
 }
 
 impl Invariant for PollsInOrder {
@@ -74,13 +74,15 @@ impl Invariant for PollsInOrder {
         if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) {
             return Ok(());
         }
-        // A consumer that has passed a lost record goes back once: to where the logs diverge, or to a reset position.
+        // A consumer that has passed a lost record goes back once for each loss: to where the logs diverge, or to a
+        // reset position. It may notice one loss only after the next.
         let ahead = (expected.0..ledger.true_high_watermark(from.by_id()).0).map(Offset);
         let passed = ahead.take_while(|at| is_removed(*at) || is_hidden(*at)).count() as i64;
-        let lost_at = ledger.lost_at(from.by_id());
+        let repositioned = self.repositioned.entry((*reader, from.clone())).or_default();
         if last.is_some_and(|last| (last.0..=expected.0 + passed).map(Offset).any(is_lost))
-            && self.repositioned.insert((*reader, from.clone()), lost_at) != Some(lost_at)
+            && *repositioned < ledger.loss_count(from.by_id())
         {
+            *repositioned += 1;
             return Ok(());
         }
         Err(format!("{from}: consumer {reader} expected offset {expected} but received {offset}"))
@@ -131,6 +133,22 @@ mod tests {
         assert!(first_read(TransactionResult::Abort, 7, 2).is_err());
         assert!(first_read(TransactionResult::Abort, 8, 2).is_ok());
         assert!(first_read(TransactionResult::Commit, 8, 2).is_err());
+    }
+
+    #[test]
+    fn check_allows_going_back_once_for_each_loss() {
+        let after = |kept: &[i64]| {
+            let written =
+                (0..4).fold(Fixture::new(PollsInOrder::default()).cluster(), |it, id| it.data(producer(id, 0)));
+            let polled = (0..4).fold(written, |fixture, at| fixture.polled(1, at, 7));
+            let lose = |fixture: Fixture<_>, (epoch, kept): (i32, &i64)| {
+                fixture.wait(1).truncate(1, 4, *kept).elect_uncleanly(1, epoch, *kept)
+            };
+            (1..).zip(kept).fold(polled, lose).polled(1, 2, 7).polled(1, 1, 7)
+        };
+        assert!(after(&[1]).verdict.is_err());
+        assert_eq!(after(&[2, 1]).verdict, Ok(()));
+        assert!(after(&[2, 1]).polled(1, 0, 7).verdict.is_err());
     }
 
     #[test]
