@@ -6,12 +6,15 @@ use crate::scenario::{Scenario, TimeSpan, TimelineStep};
 
 /// The percentage of seeds that generate a sparse run.
 const SPARSE_PERCENT: u64 = 4;
+/// The largest factor, which gives 15 minutes. Polls, heartbeats and churn do not slow down, so a longer run with many
+/// clients can reach the limit on real time.
+const FACTOR_MAX: u64 = 20;
 
 /// If the seed is sparse, multiplies the run's duration and all start times by a factor, and divides the record rates
 /// by it.
 pub fn stretch(draws: &KeyedRng, scenario: &mut Scenario) {
     if draws.chance("sparse", 0, SPARSE_PERCENT) {
-        stretch_by(draws.log_between("sparse-by", 0, 4, 40), scenario);
+        stretch_by(draws.log_between("sparse-by", 0, 4, FACTOR_MAX), scenario);
     }
 }
 
