@@ -2,7 +2,8 @@
 //!
 //! - The coordinator aborts an ongoing transaction within its timeout.
 //! - A decided transaction is complete soon, if its partitions and that of its coordinator can commit.
-//! - Once all markers are committed it needs only the leaders, however slow their followers are.
+//! - Once all markers of its current coordinator are committed it needs only the leaders, however slow their followers
+//!   are. A new coordinator writes the markers again.
 
 use super::{Schedule, overdue};
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
     ledger::{Exemption, Ledger, NEVER},
 };
 use metadata::image::Image;
-use protocol::ids::{BrokerId, TopicPartition};
+use protocol::ids::{BrokerId, CoordinatorEpoch, TopicPartition};
 use std::collections::BTreeMap;
 use transactions::{
     metadata::{TransactionMetadata, TransactionState},
@@ -21,8 +22,8 @@ use transactions::{
 /// A transaction in one of its states.
 struct Phase {
     began_at: u64,
-    /// When a marker of its producer was committed in each partition.
-    markers: BTreeMap<TopicPartition, u64>,
+    /// When a marker of its producer was committed in each partition, and the marker's coordinator epoch.
+    markers: BTreeMap<TopicPartition, (u64, CoordinatorEpoch)>,
 }
 
 /// Detects transactions that stay in a state for longer than the parties that they need can explain.
@@ -37,10 +38,12 @@ impl Phase {
     fn completable_since(&self, ledger: &Ledger, log: TopicPartition, stored: &TransactionMetadata) -> Option<u64> {
         let leader = |tp| ledger.image.partition(tp)?.leader;
         let coordinator = leader(log)?;
-        let mut since = self.began_at.max(ledger.committing_since(log).min(self.all_marked_at(ledger, stored)));
+        let all_marked_at =
+            ledger.partitions_of(stored).map(|tp| self.marked_at(ledger, log, tp)).max().unwrap_or(NEVER);
+        let mut since = self.began_at.max(ledger.committing_since(log).min(all_marked_at));
         since = since.max(ledger.writable_since(log));
         for tp in ledger.partitions_of(stored) {
-            let marked_at = self.markers.get(&tp).copied().unwrap_or(NEVER).max(ledger.writable_since(tp));
+            let marked_at = self.marked_at(ledger, log, tp).max(ledger.writable_since(tp));
             let parties = [coordinator, leader(tp)?];
             if !parties.iter().all(|broker| has_known_leaders(ledger, *broker, [log, tp])) {
                 return None;
@@ -50,8 +53,10 @@ impl Phase {
         Some(since)
     }
 
-    fn all_marked_at(&self, ledger: &Ledger, stored: &TransactionMetadata) -> u64 {
-        ledger.partitions_of(stored).map(|tp| self.markers.get(&tp).copied().unwrap_or(NEVER)).max().unwrap_or(NEVER)
+    /// Returns when the marker of the current coordinator of `log` was committed in `tp`, or [`NEVER`].
+    fn marked_at(&self, ledger: &Ledger, log: TopicPartition, tp: TopicPartition) -> u64 {
+        let current = ledger.image.partition(log).map(|state| state.leader_epoch.0);
+        self.markers.get(&tp).filter(|(_, epoch)| Some(epoch.0) == current).map_or(NEVER, |(at, _)| *at)
     }
 }
 
@@ -111,10 +116,11 @@ impl Invariant for TransactionsMeetDeadlines {
                 self.phases.insert(change.id.clone(), Phase { began_at: observed.at, markers: BTreeMap::new() });
             }
         }
-        for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.marker().is_some()) {
+        for (tp, batch) in &ledger.newly_committed {
+            let Some(marker) = batch.marker() else { continue };
             let has_producer = |id: &str| ledger.transactions.get(id).is_some_and(|it| it.producer == batch.producer());
             for (_, phase) in self.phases.iter_mut().filter(|(id, _)| has_producer(id)) {
-                phase.markers.insert(*tp, observed.at);
+                phase.markers.insert(*tp, (observed.at, marker.coordinator_epoch));
             }
         }
         if self.schedule.is_due(ledger) { self.check_deadlines(ledger) } else { Ok(()) }
@@ -126,7 +132,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, fetch, orders, producer, transaction},
+        invariants::fixture::{Fixture, STATE_PARTITION, fetch, orders, producer, transaction},
     };
     use protocol::transaction::TRANSACTION_STATE_TOPIC;
 
@@ -141,6 +147,16 @@ mod tests {
         assert_eq!(verdict(4, 5), Ok(()));
         assert!(verdict(4, 30).is_err());
         assert_eq!(verdict(2, 30), Ok(()));
+    }
+
+    #[test]
+    fn marker_of_earlier_coordinator_does_not_count() {
+        let ledger = Fixture::new(TransactionsMeetDeadlines::default()).coordinator(TRANSACTION_STATE_TOPIC).ledger;
+        let marked_at = |epoch| {
+            let phase = Phase { began_at: 0, markers: [(orders(), (7, CoordinatorEpoch(epoch)))].into() };
+            phase.marked_at(&ledger, STATE_PARTITION, orders())
+        };
+        assert_eq!([0, -1].map(marked_at), [7, NEVER]);
     }
 
     #[test]
