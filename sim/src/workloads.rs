@@ -54,6 +54,8 @@ mod setup;
 mod tenant;
 mod transactions;
 
+pub(crate) use transactions::PIPELINE_STOP_TIMEOUT;
+
 pub use login::login;
 pub use setup::{SetupError, create_topics, prepare};
 

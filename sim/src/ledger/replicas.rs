@@ -25,6 +25,12 @@ impl Ledger {
         }
     }
 
+    /// Returns the log that a broker has deleted because a reassignment removed its replica.
+    pub fn unassigned_replica(&self, broker: BrokerId, tp: TopicPartition) -> Option<&super::Replica> {
+        let is_unassigned = self.image.partition(tp).is_some_and(|state| !state.replicas.contains(&broker));
+        self.nodes.get(&broker)?.deleted.get(&tp).filter(|_| is_unassigned)
+    }
+
     fn became_leader(&mut self, leader: (BrokerId, LeaderEpoch), tp: TopicPartition, high_watermark: Offset) {
         let committed = self.true_high_watermark(tp);
         self.leader_started(leader, tp, high_watermark);

@@ -25,7 +25,7 @@ pub(crate) const MAX_REQUEST_DELAY_NS: u64 = 11_000_000_000;
 /// How long clients may take to stop once the cluster has recovered. It exceeds every producer timeout.
 const CLIENT_STOP_TIMEOUT_NS: u64 = 120_000_000_000;
 /// How much longer they may take if pipelines have to finish in between.
-const PIPELINE_STOP_TIMEOUT_NS: u64 = 60_000_000_000;
+const PIPELINE_STOP_TIMEOUT_NS: u64 = crate::workloads::PIPELINE_STOP_TIMEOUT.as_nanos() as u64;
 /// How long the final drain may go without progress.
 const DRAIN_STALL_TIMEOUT_NS: u64 = 15_000_000_000;
 /// How long a node may take to stop. It exceeds the sum of a controlled shutdown and the longest request that a node

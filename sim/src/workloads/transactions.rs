@@ -14,9 +14,11 @@ const BLOCK_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of records in a `transact` transaction, and in a `pipeline` transaction.
 const TRANSACT_RECORDS_MAX: usize = 8;
 const PIPELINE_RECORDS_MAX: usize = 50;
-/// How long a `transact` client may take to end its last transaction, and a pipeline to process the rest of its input.
+/// How long a `transact` client may take to end its last transaction.
 const TRANSACT_STOP_TIMEOUT: Duration = Duration::from_secs(30);
-const PIPELINE_STOP_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a pipeline may take to process the rest of its input. A fetch ends at the end of a segment, so after
+/// `early-segment-roll` a transaction may have only a few records.
+pub(crate) const PIPELINE_STOP_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// What all processes of one client have in common.
 #[derive(Clone)]

@@ -9,6 +9,7 @@ use crate::{
 };
 use broker::event::ReplicaEvent;
 use protocol::ids::BrokerId;
+use std::collections::BTreeSet;
 
 /// Detects produce acknowledgements that are sent before the batch is replicated.
 pub struct AcknowledgedIsReplicated;
@@ -82,7 +83,9 @@ impl Invariant for AcknowledgedIsReplicated {
                 || other.log.containing(*base_offset).is_some_and(|held| held.crc == batch.crc)
         };
         let replicas = ledger.nodes.iter().filter_map(|(id, node)| Some((id, node.replicas.get(partition)?)));
-        let holders = replicas.filter(holds).count();
+        // A leader that has not seen a reassignment yet still counts the in-sync replicas that it has removed.
+        let removed = replica.isr.iter().filter_map(|id| Some((id, ledger.unassigned_replica(*id, *partition)?)));
+        let holders = replicas.chain(removed).filter(holds).map(|(id, _)| id).collect::<BTreeSet<_>>().len();
         let needed = ledger.min_isr.get(partition).copied().unwrap_or(1).max(ledger.min_isr_lower_bound(*partition));
         if holders < needed {
             return violation(format!("which is on {holders} replicas, but {needed} are required"));
@@ -96,7 +99,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, orders},
+        invariants::fixture::{Fixture, in_sync, orders},
     };
     use metadata::record::Record;
     use protocol::ids::{LeaderEpoch, Offset};
@@ -148,6 +151,20 @@ mod tests {
         // The leader has not seen the reassignment yet.
         let reassigned = reassigned.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
         assert!(reassigned.replica(1, acknowledge(0, 1)).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_counts_deleted_copy_only_if_reassignment_has_removed_it() {
+        let verdict = |replicas: [i32; 2]| {
+            let mut reassigned = in_sync(&[1]);
+            if let Record::PartitionChange { replicas: assigned, .. } = &mut reassigned {
+                *assigned = Some(replicas.map(BrokerId).into());
+            }
+            let fixture = fixture().record(reassigned).log(2, LogEvent::Deleted { partition: orders() });
+            fixture.replica(1, acknowledge(0, 1)).verdict
+        };
+        assert_eq!(verdict([1, 3]), Ok(()));
+        assert!(verdict([1, 2]).is_err());
     }
 
     #[test]
