@@ -8,7 +8,7 @@
 use super::{Batch, BatchContents, Exemption, Ledger, PartitionTransactions};
 use crate::event::RecordTag;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
-use protocol::transaction::ProducerIdAndEpoch;
+use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -282,9 +282,14 @@ impl Ledger {
     }
 
     /// Returns whether no transaction has lost anything. One lost marker or coordinator record can tear a transaction,
-    /// or leave it open for ever.
+    /// or leave it open for ever. So can a coordinator's log that its leader cannot read.
     pub fn guarantees_transactions(&self) -> bool {
-        self.lost_transaction_records().next().is_none() && self.lost_transactional_producers().next().is_none()
+        let is_state =
+            |tp: &TopicPartition| self.image.topic(tp.topic_id).is_some_and(|it| *it.name == *TRANSACTION_STATE_TOPIC);
+        let is_unreadable = || self.committed.keys().any(|tp| is_state(tp) && self.has_permanent_loss(*tp));
+        self.lost_transaction_records().next().is_none()
+            && self.lost_transactional_producers().next().is_none()
+            && !(self.health.has_corruption && is_unreadable())
     }
 }
 

@@ -7,7 +7,8 @@
 //! A batch that a cleaner changed before it was copied does not count as held: the events do not list its records.
 //! The tombstones of a key that a producer without idempotence has written are not checked.
 //!
-//! Exemption: the replica had the tombstone or marker, and lost it in a power loss or a restore from backup.
+//! Exemption: the replica had the tombstone or marker, and lost it in a power loss or a restore from backup. Its
+//! future replica then copies the same records.
 
 use crate::{
     event::{
@@ -144,7 +145,9 @@ impl CopiesMissNoDeletion {
             .range((tp, skipped.start)..(tp, skipped.end))
             .filter_map(|((_, at), values)| Some(("tombstone", *at, values.iter().copied().find(is_held)?)));
         let Some((what, at, held)) = markers.chain(tombstones).max_by_key(|(_, at, _)| *at) else { return Ok(()) };
-        let was_lost = !is_future && ledger.replica(broker, tp).is_some_and(|replica| at < replica.lost_below);
+        let source = self.logs.get(&(broker, tp, false));
+        let was_lost = source.is_some_and(|source| source.records.contains(&held))
+            && ledger.replica(broker, tp).is_some_and(|replica| at < replica.lost_below);
         if was_lost && ledger.exempt(Exemption::LostTombstone) {
             return Ok(());
         }
@@ -198,7 +201,8 @@ impl Invariant for CopiesMissNoDeletion {
 mod tests {
     use super::*;
     use crate::invariants::fixture::{Fixture, named_partition, orders, tag};
-    use storage::event::AppendOrigin;
+    use protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
+    use storage::event::{AppendOrigin, BatchKind};
 
     /// Broker 1 has removed a value at offset 0 and its tombstone at offset 1, and has another record at offset 2.
     fn expired_tombstone(safe: bool) -> Fixture<CopiesMissNoDeletion> {
@@ -223,6 +227,34 @@ mod tests {
     fn check_fails_when_follower_with_value_skips_its_tombstone() {
         assert!(copies(true, &[0, 2]).is_err());
         assert!(copies(true, &[2]).is_ok() && copies(true, &[0, 1, 2]).is_ok());
+    }
+
+    #[test]
+    fn check_allows_future_replica_to_skip_tombstone_only_if_its_source_lost_it_and_has_the_value() {
+        let copies = |source: &[i64], lost_below| {
+            let mut fixture =
+                source.iter().fold(expired_tombstone(true), |it, at| it.append(2, *at, 0, 7, AppendOrigin::Follower));
+            let replicas = &mut fixture.ledger.nodes.get_mut(&BrokerId(2)).expect("broker 2 runs").replicas;
+            replicas.get_mut(&orders()).expect("broker 2 has appended").lost_below = Offset(lost_below);
+            let copy = |fixture: Fixture<_>, at| {
+                let event = LogEvent::Appended {
+                    partition: orders(),
+                    base_offset: Offset(at),
+                    last_offset: Offset(at),
+                    leader_epoch: LeaderEpoch(0),
+                    crc: 7,
+                    producer_id: ProducerId::NONE,
+                    producer_epoch: ProducerEpoch(-1),
+                    base_sequence: Sequence::NONE,
+                    kind: BatchKind::Plain,
+                    origin: AppendOrigin::Follower,
+                };
+                fixture.observe(2, AnyEvent::Simulator(&ClusterEvent::FutureLog { broker: 2, event }))
+            };
+            [0, 2].into_iter().fold(fixture, copy).verdict.is_ok()
+        };
+        assert!(copies(&[0], 2));
+        assert!(!copies(&[0], 0) && !copies(&[2], 2));
     }
 
     #[test]
