@@ -503,9 +503,9 @@ impl PartitionState {
     /// Applies an AlterPartition response (`Partition.submitAlterPartition`). See [`AlterPartitionResult`] for the
     /// caller's next step.
     ///
-    /// An ISR shrink takes effect only through the metadata, which orders it after any change of `min.insync.replicas`.
-    /// The response could overtake an increase of that config, and the high watermark would then pass replicas that the
-    /// controller keeps in the ELR (KIP-966: it advances only while the ISR is large enough).
+    /// A shrink, and any change of an ISR below the minimum, takes effect only through the metadata, which orders it
+    /// after any change of `min.insync.replicas`. The response could overtake an increase of that config, and the high
+    /// watermark would then pass the controller's ELR (KIP-966: it advances only while the ISR is large enough).
     pub fn on_isr_response(
         &mut self,
         id: ProposalId,
@@ -513,7 +513,7 @@ impl PartitionState {
         response: &IsrResponse,
         now: MonotonicMillis,
     ) -> AlterPartitionResult {
-        let local = self.local;
+        let (local, min_isr) = (self.local, self.effective_min_isr());
         let ReplicaRole::Leader(progress) = &mut self.role else { return AlterPartitionResult::Stale };
         let Some(proposal) = progress.in_flight(id).filter(|proposal| proposal.leader_epoch == leader_epoch) else {
             return AlterPartitionResult::Stale;
@@ -524,8 +524,8 @@ impl PartitionState {
                 if !current || !isr.contains(&local) {
                     return AlterPartitionResult::AwaitsMetadata;
                 }
-                let shrinks = isr.len() < progress.isr().len();
-                if runtime::mutated!("isr-shrink-before-metadata", shrinks, false) {
+                let may_have_elr = isr.len() < progress.isr().len() || progress.isr().len() < min_isr;
+                if runtime::mutated!("isr-shrink-before-metadata", may_have_elr, false) {
                     return AlterPartitionResult::AwaitsMetadata;
                 }
                 progress.commit(isr.clone());

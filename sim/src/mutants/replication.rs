@@ -46,7 +46,7 @@ pub const ALL: &[Mutant] = &[
     Mutant {
         name: "isr-shrink-before-metadata",
         source: "KIP-966",
-        about: "a leader applies an ISR shrink before it has seen an increase of min.insync.replicas",
+        about: "a leader applies an ISR change before it has seen an increase of min.insync.replicas",
         expected: &[
             "isr_covers_high_watermark",
             "high_watermark_is_covered",

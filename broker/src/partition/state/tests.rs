@@ -277,6 +277,18 @@ fn isr_shrink_takes_effect_only_when_metadata_arrives() {
 }
 
 #[test]
+fn expansion_of_isr_below_minimum_takes_effect_only_when_metadata_arrives() {
+    let expanded = || {
+        let under_min_isr = replica(&[1, 2, 3], 0, 0).min_isr(2).metadata(1, 0, 0, &[1]).durable(0);
+        under_min_isr.appended(5).fetched(2, 5).committed(1)
+    };
+    assert_eq!(expanded().state.high_watermark(), Offset(0));
+    assert_eq!(expanded().metadata(1, 0, 1, &[1, 2]).state.high_watermark(), Offset(5));
+    // The controller keeps broker 3 in the ELR, because `min.insync.replicas` was raised to 3 before the expansion.
+    assert_eq!(expanded().min_isr(3).metadata(1, 0, 1, &[1, 2]).state.high_watermark(), Offset(0));
+}
+
+#[test]
 fn idle_follower_stays_in_isr_when_at_log_end() {
     check!(leader_of(&[1, 2]).appended(10).fetched(2, 10).at(3600).tick(), @"
     leads  leader_epoch 0  partition_epoch 0  high_watermark 10  log_end_offset 10
