@@ -441,6 +441,11 @@ impl FollowerProgress {
     /// backoff.
     pub fn roll_back(&mut self, now: MonotonicMillis) {
         self.in_flight = None;
+        self.back_off(now);
+    }
+
+    /// Delays the next expansion. The controller writes a record for each one that it rejects as ineligible.
+    pub fn back_off(&mut self, now: MonotonicMillis) {
         self.expand_from = now.plus(EXPAND_BACKOFF.as_millis() as u64);
     }
 

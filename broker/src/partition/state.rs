@@ -515,6 +515,9 @@ impl PartitionState {
     ) -> AlterPartitionResult {
         let (local, min_isr) = (self.local, self.effective_min_isr());
         let ReplicaRole::Leader(progress) = &mut self.role else { return AlterPartitionResult::Stale };
+        if matches!(response, IsrResponse::Rejected(error) if error_action(*error) == IsrErrorAction::RollBack) {
+            progress.back_off(now);
+        }
         let Some(proposal) = progress.in_flight(id).filter(|proposal| proposal.leader_epoch == leader_epoch) else {
             return AlterPartitionResult::Stale;
         };

@@ -6,6 +6,7 @@
 //! `broker/src/replication.rs` lists the steps of a leader failover.
 
 mod elections;
+mod epochs;
 mod last_known_leader;
 mod lost;
 mod reassignment;
@@ -20,6 +21,7 @@ pub(super) use restore::{is_metadata_lost, is_recovering_from_restore, recover_f
 
 use super::brokers::check_epoch;
 use super::draft::MetadataDraft;
+use epochs::epoch_bump;
 use metadata::config::ElectionConfig;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::{ConfigResource, LeaderRecoveryState, Record};
@@ -487,6 +489,11 @@ fn alter_one(
                 code == ErrorCode::IneligibleReplica,
                 "controller: AlterPartition proposes an ineligible replica"
             );
+            // The leader now commits without the proposed members. An earlier copy of its request may still arrive once
+            // they are eligible, so the partition epoch must change. In Kafka it does not.
+            if code == ErrorCode::IneligibleReplica {
+                draft.push(epoch_bump(tp, None));
+            }
             return result.with_error_code(code as i16);
         }
     };

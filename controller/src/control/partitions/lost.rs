@@ -13,24 +13,6 @@ use metadata::record::Record;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, DirectoryId, TopicPartition};
 
-/// Returns a record that only bumps the leader epoch.
-#[instrumentation::mutate]
-fn leader_epoch_bump(tp: TopicPartition, leader: BrokerId) -> Record {
-    let TopicPartition { topic_id, partition } = tp;
-    Record::PartitionChange {
-        topic_id,
-        partition,
-        isr: None,
-        elr: None,
-        last_known_elr: None,
-        leader: Some(Some(leader)),
-        leader_recovery_state: None,
-        replicas: None,
-        adding_replicas: None,
-        removing_replicas: None,
-    }
-}
-
 /// Handles a corrupt replica: removes it from the ISR, the ELR and the leadership until it is re-replicated. The leader
 /// epoch is bumped even if the leader stays. That invalidates the leader's view of the replica's progress, which is
 /// necessary because the recreated replica has the same broker epoch.
@@ -55,7 +37,7 @@ pub(in crate::control) fn mark_replica_lost(
     let complete = |leader: &BrokerId| state.isr.contains(leader) || state.elr.contains(leader);
     let Some(leader) = outcome.leader.filter(complete) else { return Err(ErrorCode::IneligibleReplica) };
     let TopicPartition { topic_id, partition } = tp;
-    let mut record = change_record(tp, state, &outcome).unwrap_or_else(|| leader_epoch_bump(tp, leader));
+    let mut record = change_record(tp, state, &outcome).unwrap_or_else(|| super::epoch_bump(tp, Some(leader)));
     if let Record::PartitionChange { leader: named, .. } = &mut record {
         *named = Some(Some(leader));
     }

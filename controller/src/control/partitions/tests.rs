@@ -115,7 +115,20 @@ fn alter_partition_rejects_member_with_stale_broker_epoch() {
     let (_, present) = fixture.isr_proposal("orders", &[3, 1, 2]);
     let stale = proposal.with_partition_epoch(present.partition_epoch).with_leader_epoch(present.leader_epoch);
     assert_eq!(fixture.alter_as(3, (tp, stale)), ErrorCode::IneligibleReplica);
-    assert_eq!(fixture.alter_as(3, (tp, present)), ErrorCode::None);
+    let present = fixture.isr_proposal("orders", &[3, 1, 2]);
+    assert_eq!(fixture.alter_as(3, present), ErrorCode::None);
+}
+
+#[test]
+fn alter_partition_rejects_late_copy_of_proposal_that_had_an_ineligible_member() {
+    let mut fixture = orders();
+    fixture.fence(2);
+    let proposal = fixture.isr_proposal("orders", &[3, 1, 2]);
+    assert_eq!(fixture.alter_as(3, proposal.clone()), ErrorCode::IneligibleReplica);
+    fixture.send_heartbeat(2);
+    assert_eq!(fixture.alter_as(3, proposal), ErrorCode::InvalidUpdateVersion);
+    let proposal = fixture.isr_proposal("orders", &[3, 1, 2]);
+    assert_eq!(fixture.alter_as(3, proposal), ErrorCode::None);
 }
 
 #[test]

@@ -46,6 +46,16 @@ fn isr_expansion_resumes_when_backoff_ends() {
 }
 
 #[test]
+fn isr_expansion_backs_off_when_metadata_overtakes_rejection() {
+    let rejected = alone_in_isr().fetched(2, 0);
+    let IsrProposal { id, leader_epoch, .. } = rejected.proposal.clone().unwrap();
+    let mut fixture = rejected.metadata(1, 1, 6, &[1]);
+    let response = IsrResponse::Rejected(ErrorCode::IneligibleReplica);
+    fixture.state.on_isr_response(id, leader_epoch, &response, fixture.now);
+    assert!(!progress(&fixture.metadata(1, 1, 7, &[1])).is_in_flight());
+}
+
+#[test]
 fn isr_response_is_stale_when_another_proposal_is_in_flight() {
     let first = alone_in_isr().fetched(2, 0);
     let IsrProposal { id, leader_epoch, .. } = first.proposal.clone().unwrap();
