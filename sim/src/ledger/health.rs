@@ -104,8 +104,8 @@ pub struct Health {
     voters: BTreeSet<BrokerId>,
     /// When the metadata of each partition, or its leader's view of the ISR, last changed.
     changed_at: BTreeMap<TopicPartition, u64>,
-    /// When a leader last received a fetch of each follower.
-    fetched_at: BTreeMap<(BrokerId, TopicPartition), u64>,
+    /// The leader's log end offset at each follower's last fetch, and when a fetch last reached the one before.
+    fetches: BTreeMap<(BrokerId, TopicPartition), (Offset, u64)>,
     /// `replica.lag.time.max.ms`.
     replica_lag_max: u64,
     /// When each replica last changed its role, or loaded a coordinator.
@@ -233,13 +233,24 @@ impl Health {
             ReplicaEvent::IsrProposed { partition, .. } | ReplicaEvent::IsrCommitted { partition, .. } => {
                 self.changed_at.insert(*partition, now);
             }
-            ReplicaEvent::FollowerFetched { partition, follower, .. } => {
-                self.fetched_at.insert((*follower, *partition), now);
-            }
             ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, .. } => {
                 self.coordinator_loaded((broker, *partition), *leader_epoch, now);
             }
             _ => {}
+        }
+    }
+
+    /// Records a fetch. The follower is caught up if it has what its leader had at its last fetch, or has now.
+    pub(super) fn follower_fetched(
+        &mut self,
+        follower: (BrokerId, TopicPartition),
+        fetch_offset: Offset,
+        leader_end: Offset,
+        now: u64,
+    ) {
+        let (end, caught_up_at) = self.fetches.entry(follower).or_insert((leader_end, 0));
+        if fetch_offset >= std::mem::replace(end, leader_end).min(leader_end) {
+            *caught_up_at = now;
         }
     }
 
@@ -348,7 +359,10 @@ impl Ledger {
             return 0;
         };
         let until = |id: &BrokerId| {
-            let recent_until = self.health.fetched_at.get(&(*id, tp))? + self.health.replica_lag_max;
+            let (_, caught_up_at) = self.health.fetches.get(&(*id, tp))?;
+            // It may have been in the ISR until the last change, and the fetches of an idle member have no events.
+            let changed_at = self.health.changed_at.get(&tp).unwrap_or(&0);
+            let recent_until = caught_up_at.max(changed_at) + self.health.replica_lag_max;
             Some(recent_until.min(self.health.calm_since(&[leader, *id])))
         };
         let joining = state.replicas.iter().filter(|id| !state.isr.contains(id) && self.image.is_active(**id));
@@ -390,12 +404,17 @@ mod tests {
     use super::*;
     use crate::invariants::fixture::{Fixture, NoInvariant, in_sync, orders};
     use protocol::ids::BrokerEpoch;
+    use storage::event::AppendOrigin;
 
     #[test]
-    fn follower_outside_isr_delays_commits_only_while_it_is_disturbed_and_fetches() {
-        let is_committing = |link, silent_seconds| {
+    fn follower_outside_isr_delays_commits_only_while_it_is_disturbed_and_has_caught_up() {
+        let is_committing = |link, fetch_offset, silent_seconds| {
             let fixture = Fixture::new(NoInvariant).cluster().record(in_sync(&[1, 2]));
-            let mut fixture = fixture.lead(1, 0, 0).high_watermark(1, 0, 0, &[1, 2], &[1, 2]).wait(5);
+            let mut fixture = fixture
+                .lead(1, 0, 0)
+                .append(1, 0, 0, 9, AppendOrigin::Leader)
+                .high_watermark(1, 0, 0, &[1, 2], &[1, 2])
+                .wait(5);
             fixture.ledger.health.replica_lag_max = 2 * SECOND;
             let slow = ClusterEvent::FaultBegan { id: 1, kind: "slow-link", what: String::new(), impairs: link };
             let fetched = || ReplicaEvent::FollowerFetched {
@@ -403,13 +422,14 @@ mod tests {
                 leader_epoch: LeaderEpoch(0),
                 follower: BrokerId(3),
                 broker_epoch: BrokerEpoch(3),
-                fetch_offset: Offset::ZERO,
+                fetch_offset: Offset(fetch_offset),
             };
             let ledger = fixture.inject(slow).replica(1, fetched()).ledger;
             ledger.committing_since(orders()) <= ledger.now + silent_seconds * SECOND
         };
-        assert!(!is_committing(Impairment::Link(3, 1), 1));
-        assert!(is_committing(Impairment::Link(3, 1), 3));
-        assert!(is_committing(Impairment::Link(3, 2), 0));
+        assert!(!is_committing(Impairment::Link(3, 1), 1, 1));
+        assert!(is_committing(Impairment::Link(3, 1), 0, 0));
+        assert!(is_committing(Impairment::Link(3, 1), 1, 3));
+        assert!(is_committing(Impairment::Link(3, 2), 1, 0));
     }
 }

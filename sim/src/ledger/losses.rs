@@ -7,7 +7,7 @@
 
 use super::{Batch, BatchContents, Exemption, Ledger, PartitionTransactions};
 use crate::event::RecordTag;
-use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Sequence, TopicPartition};
 use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -209,13 +209,18 @@ impl Ledger {
         lost.any(|other| other.id == producer.id && other.epoch >= producer.epoch)
     }
 
-    /// Returns whether a leader may accept a gap in a producer's sequence, and counts the exemption. The partition must
-    /// have lost batches of the producer, and the last one that remains, which ends at `end`, must be deleted: a replica
-    /// that started at the log start offset has no state of the producer, and accepts any sequence (KIP-360).
-    pub fn excuses_sequence_gap(&self, tp: TopicPartition, producer: ProducerIdAndEpoch, end: Offset) -> bool {
+    /// Returns whether a leader may accept `batch` in place of the sequence `expected`, and counts the exemption. The
+    /// partition must have lost a batch in between, and the producer's last one that remains, which ends at `end`, must
+    /// be deleted: a replica that started at the log start offset has no state of the producer (KIP-360).
+    pub fn excuses_sequence_gap(&self, tp: TopicPartition, batch: &Batch, expected: Sequence, end: Offset) -> bool {
         let leader = self.committed.get(&tp).and_then(|committed| self.replica(committed.leader?.0, tp));
+        let is_skipped = |(of, lost): (TopicPartition, &Batch)| {
+            of == tp
+                && lost.producer() == batch.producer()
+                && (expected..batch.base_sequence).contains(&lost.base_sequence)
+        };
         leader.is_some_and(|leader| end <= leader.log_start_offset)
-            && self.has_lost_batch_of(tp, producer)
+            && self.lost_batches().any(is_skipped)
             && self.exempt(Exemption::ForgottenProducer)
     }
 

@@ -44,6 +44,8 @@ impl Ledger {
         (follower, broker_epoch): (BrokerId, BrokerEpoch),
         fetch_offset: Offset,
     ) {
+        let leader_end = self.replica_mut(leader, tp).log_end_offset;
+        self.health.follower_fetched((follower, tp), fetch_offset, leader_end, self.now);
         let end = self.replica(follower, tp).map(|replica| replica.log_end_offset);
         let known = self.replica_mut(leader, tp).follower_epochs.entry(follower).or_insert(broker_epoch);
         // A fetch that was in flight when `replica_removed` ran still describes the deleted log.

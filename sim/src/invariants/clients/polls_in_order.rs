@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct PollsInOrder {
     last: BTreeMap<(u32, NamedPartition), Offset>,
-    /// How often a loss has explained a consumer's change of position.
+    /// The number of losses that can no longer explain a consumer's change of position.
     repositioned: BTreeMap<(u32, NamedPartition), u32>,
 }
 
@@ -51,6 +51,10 @@ impl Invariant for PollsInOrder {
             return Ok(());
         }
         let last = self.last.insert((*reader, from.clone()), *offset);
+        if last.is_none() {
+            // The first record may have been fetched before the latest loss.
+            self.repositioned.insert((*reader, from.clone()), ledger.loss_count(from.by_id()).saturating_sub(1));
+        }
         let expected = last.map_or(Offset::ZERO, |last| last.plus(1));
         let is_removed =
             |skipped: Offset| skipped < ledger.deleted_below(from.by_id()) || ledger.is_removed(from, skipped);
@@ -78,7 +82,7 @@ impl Invariant for PollsInOrder {
         // reset position. It may notice one loss only after the next.
         let ahead = (expected.0..ledger.true_high_watermark(from.by_id()).0).map(Offset);
         let passed = ahead.take_while(|at| is_removed(*at) || is_hidden(*at)).count() as i64;
-        let repositioned = self.repositioned.entry((*reader, from.clone())).or_default();
+        let repositioned = self.repositioned.get_mut(&(*reader, from.clone())).expect("the first poll added it");
         if last.is_some_and(|last| (last.0..=expected.0 + passed).map(Offset).any(is_lost))
             && *repositioned < ledger.loss_count(from.by_id())
         {

@@ -101,9 +101,7 @@ impl ProducerSequence {
             None => Some(Sequence(0)),
         };
         let Some(expected) = expected.filter(|expected| *expected != batch.base_sequence) else { return Ok(()) };
-        if expected < batch.base_sequence
-            && previous_end.is_some_and(|end| ledger.excuses_sequence_gap(*partition, batch.producer(), end))
-        {
+        if previous_end.is_some_and(|end| ledger.excuses_sequence_gap(*partition, batch, expected, end)) {
             return Ok(());
         }
         Err(format!(
