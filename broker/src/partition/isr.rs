@@ -437,14 +437,13 @@ impl FollowerProgress {
         self.in_flight = None;
     }
 
-    /// Reverts to the committed ISR after the in-flight proposal was definitively rejected, and starts the expansion
-    /// backoff.
-    pub fn roll_back(&mut self, now: MonotonicMillis) {
+    /// Reverts to the committed ISR after the in-flight proposal was definitively rejected.
+    pub fn roll_back(&mut self) {
         self.in_flight = None;
-        self.back_off(now);
     }
 
-    /// Delays the next expansion. The controller writes a record for each one that it rejects as ineligible.
+    /// Delays the next expansion after a rejection, even one that the metadata has overtaken: the controller writes a
+    /// record for each proposal with an ineligible member.
     pub fn back_off(&mut self, now: MonotonicMillis) {
         self.expand_from = now.plus(EXPAND_BACKOFF.as_millis() as u64);
     }

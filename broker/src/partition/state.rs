@@ -537,7 +537,7 @@ impl PartitionState {
             }
             IsrResponse::Rejected(error) => match error_action(*error) {
                 IsrErrorAction::RollBack => {
-                    progress.roll_back(now);
+                    progress.roll_back();
                     AlterPartitionResult::RolledBack
                 }
                 IsrErrorAction::AwaitMetadata => AlterPartitionResult::AwaitsMetadata,
