@@ -133,10 +133,10 @@ fn without_waiting(output: &[u8]) -> String {
 static CHOSEN_PORTS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// Returns a base port at which all ports of a cluster are free: each node's client, inter-broker, controller and HTTP
-/// ports, a dedicated controller's HTTP port, and the listening ports 100 higher that nodes use behind a proxy. A
-/// cluster may have three dedicated controllers, however few brokers it has.
+/// ports, a dedicated controller's HTTP port, the listening ports 100 higher that nodes use behind a proxy, and the
+/// ports of the console and the control API. A cluster may have three dedicated controllers, however few brokers it has.
 fn free_ports(nodes: u16) -> u16 {
-    let offsets = [-1i16, 0, 1, 99, 100, 101, 552, 553];
+    let offsets = [-1i16, 0, 1, 99, 100, 101, 550, 551, 552, 553];
     let ports_at = |base: u16| {
         (0..nodes.max(3))
             .flat_map(move |node| offsets.map(|offset| (base + 1_000 * node).saturating_add_signed(offset)))
