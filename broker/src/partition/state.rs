@@ -528,7 +528,7 @@ impl PartitionState {
                     return AlterPartitionResult::AwaitsMetadata;
                 }
                 let may_have_elr = isr.len() < progress.isr().len() || progress.isr().len() < min_isr;
-                if runtime::mutated!("isr-shrink-before-metadata", may_have_elr, false) {
+                if runtime::mutated!("isr-change-before-metadata", may_have_elr, false) {
                     return AlterPartitionResult::AwaitsMetadata;
                 }
                 progress.commit(isr.clone());

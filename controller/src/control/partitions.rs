@@ -491,7 +491,7 @@ fn alter_one(
             );
             // The leader now commits without the proposed members. An earlier copy of its request may still arrive once
             // they are eligible, so the partition epoch must change. In Kafka it does not.
-            if code == ErrorCode::IneligibleReplica {
+            if runtime::mutated!("rejection-keeps-partition-epoch", code == ErrorCode::IneligibleReplica, false) {
                 draft.push(epoch_bump(tp, None));
             }
             return result.with_error_code(code as i16);

@@ -134,7 +134,7 @@ static CHOSEN_PORTS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// Returns a base port at which all ports of a cluster are free: each node's client, inter-broker, controller and HTTP
 /// ports, a dedicated controller's HTTP port, the listening ports 100 higher that nodes use behind a proxy, and the
-/// ports of the console and the control API. A cluster may have three dedicated controllers, however few brokers it has.
+/// ports of the console and the control API. Even a cluster of one broker may have three dedicated controllers.
 fn free_ports(nodes: u16) -> u16 {
     let offsets = [-1i16, 0, 1, 99, 100, 101, 550, 551, 552, 553];
     let ports_at = |base: u16| {

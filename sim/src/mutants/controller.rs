@@ -24,6 +24,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "rejection-keeps-partition-epoch",
+        source: "ReplicationControlManager.validateAlterPartitionData",
+        about: "a late AlterPartition request adds a replica to the ISR after its retry was rejected as ineligible",
+        expected: &["isr_covers_high_watermark", "high_watermark_is_covered"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "replaced-disk-is-trusted",
         source: "KIP-858, ClusterControlManager.defaultDir",
         about: "a replica whose disk was replaced starts with an empty log but is treated as having its old data",

@@ -44,7 +44,7 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        name: "isr-shrink-before-metadata",
+        name: "isr-change-before-metadata",
         source: "KIP-966",
         about: "a leader applies an ISR change before it has seen an increase of min.insync.replicas",
         expected: &[

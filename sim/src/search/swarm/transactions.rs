@@ -73,6 +73,14 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     timeline
         .extend(count("late-brokers", 3).map(|nth| steps.late("late-broker", nth, COORDINATOR.into(), &BROKER_APIS)));
     timeline.extend(count("producer-faults", 3).map(|nth| steps.client_fault(nth, client("producer-fault-whom", nth))));
+    let producer = first_version_1_client(scenario).filter(|_| draws.chance("late-batches", 0, 50));
+    scenario.timeline.extend(producer.map(|client| steps.late_batches(client)));
+}
+
+/// Returns the number of the first client whose transactions always use version 1 of the protocol.
+fn first_version_1_client(scenario: &Scenario) -> Option<i32> {
+    let position = scenario.workloads.iter().position(|load| load.transactions.protocol == TransactionProtocol::V1)?;
+    Some(scenario.workloads[..position].iter().map(|load| load.clients).sum::<i32>() + 1)
 }
 
 /// Returns the shortest timeout or expiration with which most transactions still commit: the time for six records.
@@ -263,6 +271,17 @@ impl Steps<'_> {
             api: Some(self.pick(&key("api"), nth, apis).into()),
             ..self.fault(&key("fault"), nth, self.pick(&key("kind"), nth, &kinds), node)
         }
+    }
+
+    /// Returns a fault that makes a client's batches arrive several transactions later. Version 1 of the protocol keeps
+    /// the producer epoch, so only the verification with the coordinator rejects them (KIP-890).
+    fn late_batches(&self, client: i32) -> TimelineStep {
+        let step = TimelineStep {
+            api: Some("Produce".into()),
+            duration: Some(TimeSpan::millis(hold::LATE.max_duration_ms)),
+            ..self.fault("late-batches", 0, hold::LATE.name, format!("client {client}"))
+        };
+        with_strength(step, Some(self.draws.between("late-batches-delay", 0, 2_000, 8_000)))
     }
 
     /// Returns a pause or a crash of a transactional client.
