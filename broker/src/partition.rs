@@ -447,7 +447,7 @@ impl Partition {
 
     /// Re-evaluates the high watermark and ISR expansion after their inputs may have changed.
     fn reevaluate(&self, replica: &mut LockGuard<'_, Replica>) {
-        let effects = replica.state.reevaluate(monotonic_now(), &self.context.image);
+        let effects = replica.state.reevaluate(monotonic_now(), &self.brokers());
         self.apply_effects(replica, effects);
     }
 
@@ -556,7 +556,7 @@ impl PendingElection {
             partition.fail(&mut replica, &error);
             return;
         }
-        let image = &partition.context.image;
+        let image = &partition.brokers();
         let high_watermark = replica.state.high_watermark();
         let Some(effects) = replica.state.on_epoch_durable(self.leader_epoch, monotonic_now(), image) else { return };
         let state = &replica.state;

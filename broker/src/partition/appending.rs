@@ -172,7 +172,7 @@ impl Partition {
             self.traffic.messages_in.add(u64::try_from(records).unwrap_or(0));
             self.traffic.bytes_in.add(batches.len() as u64);
             let log_end_offset = replica.log.log_end_offset();
-            let high_watermark = replica.state.on_leader_append(log_end_offset, monotonic_now(), &self.context.image);
+            let high_watermark = replica.state.on_leader_append(log_end_offset, monotonic_now(), &self.brokers());
             replica.purgatory.wake_followers();
             if high_watermark.is_some() {
                 self.on_high_watermark_raised(replica);

@@ -2,6 +2,7 @@
 //!
 //! This module makes no decisions. Created by [`crate::replica_manager`] and read under a partition's lock.
 
+use super::Partition;
 use super::changes::JobLists;
 use super::isr::{BrokerLookup, IsrProposal};
 use crate::expiry::ExpiryClock;
@@ -43,15 +44,37 @@ impl CurrentImage {
     pub fn set(&self, image: Arc<Image>) {
         *self.0.lock() = image;
     }
+
+    /// Returns the epoch of the broker's registration, whether or not the broker is fenced.
+    pub fn broker_epoch(&self, broker_id: BrokerId) -> Option<BrokerEpoch> {
+        self.0.lock().broker(broker_id).map(|broker| broker.epoch)
+    }
 }
 
-impl BrokerLookup for CurrentImage {
+/// What the current image says about the brokers of one partition.
+pub(super) struct PartitionBrokers<'a> {
+    image: &'a CurrentImage,
+    partition: TopicPartition,
+}
+
+impl Partition {
+    pub(super) fn brokers(&self) -> PartitionBrokers<'_> {
+        PartitionBrokers { image: &self.context.image, partition: self.id }
+    }
+}
+
+impl BrokerLookup for PartitionBrokers<'_> {
     fn broker_epoch(&self, broker_id: BrokerId) -> Option<BrokerEpoch> {
-        self.0.lock().broker(broker_id).map(|broker| broker.epoch)
+        self.image.broker_epoch(broker_id)
     }
 
     fn is_active(&self, broker_id: BrokerId) -> bool {
-        self.0.lock().is_active(broker_id)
+        self.image.0.lock().is_active(broker_id)
+    }
+
+    fn has_offline_replica(&self, broker_id: BrokerId) -> bool {
+        let image = self.image.0.lock();
+        image.partition(self.partition).is_some_and(|state| !image.is_online(state, broker_id))
     }
 }
 

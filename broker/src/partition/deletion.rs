@@ -29,7 +29,7 @@ impl DelayedDeleteRecords {
     /// # Errors
     /// If the replica is no longer the leader.
     pub fn low_watermark(&self) -> Result<Offset, DeleteRecordsError> {
-        self.partition.replica.lock().state.low_watermark(&self.partition.context.image)
+        self.partition.replica.lock().state.low_watermark(&self.partition.brokers())
     }
 
     /// Waits until the low watermark reaches the requested offset, and returns it (`DelayedDeleteRecords`).

@@ -211,7 +211,7 @@ impl Partition {
                 let end = epoch_end(log, requested);
                 mutated!("no-epoch-in-divergence", end, end.map(|end| EpochEnd { leader_epoch: requested, ..end }))
             };
-            state.plan_fetch(position, reader, last_stable_offset, epoch_end, &self.context.image)
+            state.plan_fetch(position, reader, last_stable_offset, epoch_end, &self.brokers())
         };
         let plan = plan.inspect_err(|rejection| self.emit_out_of_range(&replica, rejection, reader))?;
         let (max_offset, diverging) = match plan {
@@ -302,7 +302,7 @@ impl Partition {
             fetch_offset: fetch.fetch_offset,
         });
         let start = replica.state.follower_progress().and_then(|progress| progress.log_start_offset_of(fetch.follower));
-        let effects = replica.state.on_follower_fetch(fetch, monotonic_now(), &self.context.image);
+        let effects = replica.state.on_follower_fetch(fetch, monotonic_now(), &self.brokers());
         if start != Some(fetch.log_start_offset) {
             replica.low_watermark_moved.notify_waiters();
         }

@@ -27,13 +27,16 @@ use std::time::Duration;
 /// `INELIGIBLE_REPLICA`.
 const EXPAND_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The broker metadata that determines whether a replica may join the ISR (KIP-841, KIP-903).
+/// The broker metadata that determines whether a replica may join the ISR (KIP-841, KIP-858, KIP-903).
 pub trait BrokerLookup {
     /// Returns the epoch of the broker's registration, whether or not the broker is fenced.
     fn broker_epoch(&self, broker_id: BrokerId) -> Option<BrokerEpoch>;
 
     /// Returns whether the broker is registered, unfenced and not in controlled shutdown.
     fn is_active(&self, broker_id: BrokerId) -> bool;
+
+    /// Returns whether the broker's replica of this partition is in a log directory that has failed or is gone.
+    fn has_offline_replica(&self, broker_id: BrokerId) -> bool;
 }
 
 /// The replica state that a follower reports in a fetch request.
@@ -93,6 +96,9 @@ pub enum IsrResponse {
         /// The complete ISR after the change.
         isr: BTreeSet<BrokerId>,
     },
+    /// The controller rejected a member as ineligible, and bumped the partition epoch to this one, so that no earlier
+    /// copy of the request can succeed.
+    Superseded(PartitionEpoch),
     /// The controller rejected the proposal, or the request failed.
     Rejected(ErrorCode),
 }
@@ -176,6 +182,8 @@ pub struct FollowerProgress {
     proposals: u64,
     /// The earliest time at which an ISR expansion may be proposed.
     expand_from: MonotonicMillis,
+    /// The lowest partition epoch on which an ISR expansion may be based.
+    expand_from_epoch: PartitionEpoch,
 }
 
 #[instrumentation::mutate]
@@ -191,6 +199,7 @@ impl FollowerProgress {
             in_flight: None,
             proposals: 0,
             expand_from: MonotonicMillis(0),
+            expand_from_epoch: PartitionEpoch(0),
         }
     }
 
@@ -379,7 +388,8 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> Option<IsrProposal> {
-        if self.in_flight.is_some() || now < self.expand_from || self.isr.len() > self.followers.len() {
+        let backs_off = now < self.expand_from || partition_epoch < self.expand_from_epoch;
+        if self.in_flight.is_some() || backs_off || self.isr.len() > self.followers.len() {
             return None;
         }
         let has_enough = |end: Offset| {
@@ -448,6 +458,12 @@ impl FollowerProgress {
         self.expand_from = now.plus(EXPAND_BACKOFF.as_millis() as u64);
     }
 
+    /// Delays the next expansion until the metadata has this partition epoch. An earlier one is certain to fail, and
+    /// its members would hold back the high watermark until then.
+    pub fn await_epoch(&mut self, partition_epoch: PartitionEpoch) {
+        self.expand_from_epoch = self.expand_from_epoch.max(partition_epoch);
+    }
+
     fn propose(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -500,12 +516,17 @@ impl FollowerProgress {
 
     /// Returns whether the controller would accept the follower into the ISR: its broker is active, and it has fetched
     /// in this leader epoch with the broker epoch that the metadata lists (`Partition.isReplicaIsrEligible`).
+    ///
+    /// Unlike Kafka's leader, it also checks the log directory. A follower whose disk has failed would otherwise hold
+    /// back the high watermark for `replica.lag.time.max.ms`.
     fn is_eligible(&self, follower: &Follower, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower.broker_id);
         let is_active = brokers.is_active(follower.broker_id);
         let same_incarnation = |progress: FetchState| {
             runtime::mutated!("stale-broker-epoch", registered == Some(progress.broker_epoch), true)
         };
-        runtime::mutated!("fenced-joins-isr", is_active, true) && follower.progress.is_some_and(same_incarnation)
+        runtime::mutated!("fenced-joins-isr", is_active, true)
+            && follower.progress.is_some_and(same_incarnation)
+            && !brokers.has_offline_replica(follower.broker_id)
     }
 }

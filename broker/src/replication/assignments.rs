@@ -8,7 +8,6 @@
 use crate::controller_link::ControllerLink;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::ReplicaContext;
-use crate::partition::isr::BrokerLookup;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use protocol::messages::{

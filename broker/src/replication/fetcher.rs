@@ -21,7 +21,6 @@ use super::truncation;
 use crate::partition::Partition;
 use crate::partition::context::{ReplicaContext, monotonic_now};
 use crate::partition::flushing::PendingFlush;
-use crate::partition::isr::BrokerLookup;
 use crate::partition::replicating::{LeaderData, ReplicationResult};
 use crate::partition::state::{EpochEnd, FollowerPosition, Truncation};
 use client::{ClientError, Connection, ConnectionOptions, PendingResponse};

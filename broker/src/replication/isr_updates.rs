@@ -7,7 +7,7 @@
 use crate::controller_link::ControllerLink;
 use crate::partition::STALL_POLL_INTERVAL;
 use crate::partition::context::{QueuedIsrProposal, ReplicaContext};
-use crate::partition::isr::{BrokerLookup, IsrProposal, IsrResponse};
+use crate::partition::isr::{IsrProposal, IsrResponse};
 use crate::replica_manager::ReplicaManager;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
@@ -186,6 +186,10 @@ fn results(response: &AlterPartitionResponse) -> ProposalResults {
                     partition_epoch: PartitionEpoch(partition.partition_epoch),
                     isr: partition.isr.iter().map(|member| BrokerId::from(*member)).collect(),
                 },
+                // A controller that does not bump the partition epoch sends none.
+                ErrorCode::IneligibleReplica if partition.partition_epoch > 0 => {
+                    IsrResponse::Superseded(PartitionEpoch(partition.partition_epoch))
+                }
                 error => IsrResponse::Rejected(error),
             };
             by_partition.insert(tp, result);
@@ -243,5 +247,16 @@ mod tests {
         assert_eq!(results(&response).get(&partition(1, 1)), IsrResponse::Rejected(ErrorCode::UnknownServerError));
         let stale = response.with_error_code(ErrorCode::StaleBrokerEpoch.code());
         assert_eq!(results(&stale).get(&tp), IsrResponse::Rejected(ErrorCode::StaleBrokerEpoch));
+    }
+
+    #[test]
+    fn rejection_as_ineligible_supersedes_proposal_only_when_it_has_partition_epoch() {
+        let (tp, error) = (partition(1, 0), ErrorCode::IneligibleReplica);
+        let result = |epoch| {
+            let rejected = wire::PartitionData::default().with_error_code(error.code()).with_partition_epoch(epoch);
+            let topic = wire::TopicData::default().with_topic_id(tp.topic_id.0).with_partitions(vec![rejected]);
+            results(&AlterPartitionResponse::default().with_topics(vec![topic])).get(&tp)
+        };
+        assert_eq!([0, 1].map(result), [IsrResponse::Rejected(error), IsrResponse::Superseded(PartitionEpoch(1))]);
     }
 }

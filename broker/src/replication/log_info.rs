@@ -6,7 +6,6 @@
 
 use crate::controller_link::ControllerLink;
 use crate::partition::Partition;
-use crate::partition::isr::BrokerLookup;
 use crate::replica_manager::ReplicaManager;
 use metadata::image::PartitionImage;
 use protocol::api;

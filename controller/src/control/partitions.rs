@@ -491,10 +491,12 @@ fn alter_one(
             );
             // The leader now commits without the proposed members. An earlier copy of its request may still arrive once
             // they are eligible, so the partition epoch must change. In Kafka it does not.
+            let result = result.with_error_code(code as i16);
             if runtime::mutated!("rejection-keeps-partition-epoch", code == ErrorCode::IneligibleReplica, false) {
                 draft.push(epoch_bump(tp, None));
+                return result.with_partition_epoch(PartitionEpoch(proposal.partition_epoch).next().0);
             }
-            return result.with_error_code(code as i16);
+            return result;
         }
     };
     let image = draft.image().clone();

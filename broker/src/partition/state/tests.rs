@@ -4,7 +4,7 @@ mod read_replica;
 mod roles;
 
 use super::*;
-use crate::partition::isr::error_action;
+use crate::partition::isr::{IsrErrorAction, IsrResponse, ProposalId, error_action};
 use proptest::prelude::*;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerEpoch;
@@ -13,13 +13,13 @@ use std::fmt::Write;
 
 const LAG_MAX: Duration = Duration::from_secs(30);
 
-/// The broker metadata of a test: each broker's epoch and whether it is active.
+/// Each broker's epoch and whether it is active, and the broker whose replica is offline.
 #[derive(Clone, Debug)]
-struct Cluster(BTreeMap<BrokerId, (BrokerEpoch, bool)>);
+struct Cluster(BTreeMap<BrokerId, (BrokerEpoch, bool)>, Option<BrokerId>);
 
 impl Cluster {
     fn with_brokers(brokers: impl IntoIterator<Item = i32>) -> Self {
-        Self(brokers.into_iter().map(|id| (BrokerId(id), (BrokerEpoch(i64::from(id) * 100), true))).collect())
+        Self(brokers.into_iter().map(|id| (BrokerId(id), (BrokerEpoch(i64::from(id) * 100), true))).collect(), None)
     }
 }
 
@@ -30,6 +30,10 @@ impl BrokerLookup for Cluster {
 
     fn is_active(&self, broker_id: BrokerId) -> bool {
         self.0.get(&broker_id).is_some_and(|(_, active)| *active)
+    }
+
+    fn has_offline_replica(&self, broker_id: BrokerId) -> bool {
+        self.1 == Some(broker_id)
     }
 }
 

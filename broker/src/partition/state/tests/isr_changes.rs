@@ -56,6 +56,22 @@ fn isr_expansion_backs_off_when_metadata_overtakes_rejection() {
 }
 
 #[test]
+fn isr_expansion_waits_for_partition_epoch_that_superseded_last_one() {
+    let rejected = alone_in_isr().fetched(2, 0).responded(IsrResponse::Superseded(PartitionEpoch(6)));
+    let waiting = rejected.at(1).fetched(2, 0);
+    assert!(!progress(&waiting).is_in_flight());
+    assert!(progress(&waiting.metadata(1, 1, 6, &[1])).is_in_flight());
+}
+
+#[test]
+fn follower_with_offline_replica_is_neither_proposed_nor_awaited() {
+    let mut fixture = alone_in_isr();
+    fixture.cluster.1 = Some(BrokerId(2));
+    let fixture = fixture.fetched(2, 0).appended(5);
+    assert_eq!((proposed(&fixture), fixture.state.high_watermark()), (String::new(), Offset(5)));
+}
+
+#[test]
 fn isr_response_is_stale_when_another_proposal_is_in_flight() {
     let first = alone_in_isr().fetched(2, 0);
     let IsrProposal { id, leader_epoch, .. } = first.proposal.clone().unwrap();
