@@ -4,7 +4,7 @@ mod read_replica;
 mod roles;
 
 use super::*;
-use crate::partition::isr::{IsrErrorAction, IsrResponse, ProposalId, error_action};
+use crate::partition::isr::{IsrErrorAction, IsrResponse, error_action};
 use proptest::prelude::*;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerEpoch;
