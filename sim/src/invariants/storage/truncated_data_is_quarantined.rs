@@ -18,8 +18,8 @@ use storage::event::LogEvent;
 pub struct TruncatedDataIsQuarantined {
     /// The batches that were committed before unclean elections: base offset, leader epoch, CRC.
     committed: BTreeMap<TopicPartition, BTreeSet<(Offset, LeaderEpoch, u32)>>,
-    /// The offset from which each replica has quarantined its current log.
-    quarantined: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    /// The intact batches that each broker has quarantined. A repair may fetch them again, and then start over.
+    quarantined: BTreeMap<(BrokerId, TopicPartition), BTreeSet<(Offset, LeaderEpoch, u32)>>,
 }
 
 fn identity(batch: &Batch) -> (Offset, LeaderEpoch, u32) {
@@ -46,7 +46,7 @@ impl TruncatedDataIsQuarantined {
         };
         let deleted = ledger.deleted_below(tp);
         let is_quarantined =
-            |batch: &Batch| self.quarantined.get(&(broker, tp)).is_some_and(|from| *from <= batch.base_offset);
+            |batch: &Batch| self.quarantined.get(&(broker, tp)).is_some_and(|kept| kept.contains(&identity(batch)));
         let is_corrupt = |id: BrokerId, batch: &Batch| ledger.is_corrupt_at(id, tp, batch.base_offset);
         let in_sync = state.isr.iter().copied().filter(|replica| to.is_none() && *replica != broker);
         let others: BTreeSet<BrokerId> = in_sync.chain([leader]).collect();
@@ -113,15 +113,14 @@ impl Invariant for TruncatedDataIsQuarantined {
         }
     }
 
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        match observed.event {
-            AnyEvent::Replica(ReplicaEvent::Quarantined { partition, from }) => {
-                self.quarantined.insert((observed.broker, *partition), *from);
-            }
-            AnyEvent::Log(LogEvent::Appended { partition, .. } | LogEvent::Opened { partition, .. }) => {
-                self.quarantined.remove(&(observed.broker, *partition));
-            }
-            _ => {}
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        if let AnyEvent::Replica(&ReplicaEvent::Quarantined { partition, from }) = observed.event
+            && let Some(replica) = ledger.replica(broker, partition)
+        {
+            let batches = replica.log.all().iter().filter(|batch| batch.base_offset >= from);
+            let intact = batches.filter(|batch| !ledger.is_corrupt_at(broker, partition, batch.base_offset));
+            self.quarantined.entry((broker, partition)).or_default().extend(intact.map(identity));
         }
         Ok(())
     }
@@ -148,6 +147,18 @@ mod tests {
         assert!(unclean_election().truncate(3, 2, 1).verdict.is_err());
         assert!(unclean_election().replica(3, quarantined(1)).truncate(3, 2, 1).verdict.is_ok());
         assert!(unclean_election().replica(1, quarantined(1)).truncate(3, 2, 1).verdict.is_err(), "wrong broker");
+    }
+
+    #[test]
+    fn check_allows_second_removal_only_of_batch_that_was_quarantined() {
+        let fetched_again = |from| {
+            let fixture = unclean_election().replica(3, ReplicaEvent::Quarantined { partition: orders(), from });
+            let mut fixture = fixture.truncate(3, 2, 1);
+            fixture.verdict = Ok(());
+            fixture.append(3, 1, 0, 8, AppendOrigin::Follower)
+        };
+        assert_eq!(fetched_again(Offset(1)).truncate(3, 2, 1).verdict, Ok(()));
+        assert!(fetched_again(Offset(2)).truncate(3, 2, 1).verdict.is_err());
     }
 
     #[test]
