@@ -74,6 +74,8 @@ class Operator:
     def throttles(self, topics, brokers):
         """Returns the throttle settings of these topics and brokers."""
         found = {}
+        # librdkafka forgets a broker that was down, and would wait for it without asking for new metadata.
+        self.admin.list_topics(timeout=60)
         for kind, names in ("topic", topics), ("broker", brokers):
             for name in names:
                 [future] = self.admin.describe_configs([ConfigResource(kind, str(name))]).values()

@@ -70,7 +70,7 @@ transaction_tools_section() {
     --throughput 10000 --transactional-id measured --transaction-duration-ms 50
   expect "all of its records are committed" "Processed a total of 20000 messages" \
     sh -c "'$tool' ConsoleConsumer --bootstrap-server $boot --topic measured --partition 0 --offset earliest \
-      --isolation-level read_committed --max-messages 20000 --timeout-ms 10000 2>&1 | tail -n 1"
+      --isolation-level read_committed --max-messages 20000 --timeout-ms 10000 2>&1 >/dev/null"
   transaction_file_tools
 }
 
