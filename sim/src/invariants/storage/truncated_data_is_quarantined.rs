@@ -13,16 +13,19 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
+/// The base offset, the leader epoch and the CRC of a batch.
+type BatchIdentity = (Offset, LeaderEpoch, u32);
+
 /// Detects committed records that are removed after an unclean election without a quarantined copy.
 #[derive(Default)]
 pub struct TruncatedDataIsQuarantined {
-    /// The batches that were committed before unclean elections: base offset, leader epoch, CRC.
-    committed: BTreeMap<TopicPartition, BTreeSet<(Offset, LeaderEpoch, u32)>>,
+    /// The batches that were committed before unclean elections.
+    committed: BTreeMap<TopicPartition, BTreeSet<BatchIdentity>>,
     /// The intact batches that each broker has quarantined. A repair may fetch them again, and then start over.
-    quarantined: BTreeMap<(BrokerId, TopicPartition), BTreeSet<(Offset, LeaderEpoch, u32)>>,
+    quarantined: BTreeMap<(BrokerId, TopicPartition), BTreeSet<BatchIdentity>>,
 }
 
-fn identity(batch: &Batch) -> (Offset, LeaderEpoch, u32) {
+fn identity(batch: &Batch) -> BatchIdentity {
     (batch.base_offset, batch.leader_epoch, batch.crc)
 }
 
