@@ -460,7 +460,7 @@ impl FollowerProgress {
 
     /// Delays the next expansion until the metadata has this partition epoch. An earlier one is certain to fail, and
     /// its members would hold back the high watermark until then.
-    pub fn await_epoch(&mut self, partition_epoch: PartitionEpoch) {
+    pub fn wait_for_epoch(&mut self, partition_epoch: PartitionEpoch) {
         self.expand_from_epoch = self.expand_from_epoch.max(partition_epoch);
     }
 

@@ -35,7 +35,8 @@ const roundTrip = async (login, row) => {
     const offsets = new Map()
     await new Promise((resolve, reject) => {
       timer = setTimeout(() => reject(new Error(`${missing.size} records are missing`)), 60000)
-      consumer.on(consumer.events.CRASH, event => reject(event.payload.error))
+      // kafkajs restarts its consumer after a retriable error, such as that of a coordinator that is still loading.
+      consumer.on(consumer.events.CRASH, ({ payload }) => payload.restart || reject(payload.error))
       const eachMessage = async ({ partition, message }) => {
         offsets.set(partition, { topic, partition, offset: String(Number(message.offset) + 1) })
         missing.delete(message.value.toString())

@@ -39,7 +39,7 @@ impl PartitionState {
         match response {
             IsrResponse::Superseded(bumped) if leader_epoch == self.leader_epoch => {
                 progress.back_off(now);
-                progress.await_epoch(*bumped);
+                progress.wait_for_epoch(*bumped);
             }
             IsrResponse::Rejected(error) if error_action(*error) == IsrErrorAction::RollBack => progress.back_off(now),
             _ => {}
