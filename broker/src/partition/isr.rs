@@ -27,6 +27,10 @@ use std::time::Duration;
 /// `INELIGIBLE_REPLICA`.
 const EXPAND_BACKOFF: Duration = Duration::from_millis(100);
 
+/// How long a leader waits for the metadata after its proposal was superseded. A restore of the quorum may have undone
+/// the bump of the partition epoch, so that it never arrives.
+const SUPERSEDED_WAIT: Duration = Duration::from_secs(30);
+
 /// The broker metadata that determines whether a replica may join the ISR (KIP-841, KIP-858, KIP-903).
 pub trait BrokerLookup {
     /// Returns the epoch of the broker's registration, whether or not the broker is fenced.
@@ -96,9 +100,9 @@ pub enum IsrResponse {
         /// The complete ISR after the change.
         isr: BTreeSet<BrokerId>,
     },
-    /// The controller rejected a member as ineligible, and bumped the partition epoch to this one, so that no earlier
-    /// copy of the request can succeed.
-    Superseded(PartitionEpoch),
+    /// The controller rejected a member as ineligible, and bumped the partition epoch, so that no earlier copy of the
+    /// request can succeed.
+    Superseded,
     /// The controller rejected the proposal, or the request failed.
     Rejected(ErrorCode),
 }
@@ -182,8 +186,8 @@ pub struct FollowerProgress {
     proposals: u64,
     /// The earliest time at which an ISR expansion may be proposed.
     expand_from: MonotonicMillis,
-    /// The lowest partition epoch on which an ISR expansion may be based.
-    expand_from_epoch: PartitionEpoch,
+    /// The time until which no follower joins the ISR, unless newer metadata arrives.
+    superseded_until: MonotonicMillis,
 }
 
 #[instrumentation::mutate]
@@ -199,7 +203,7 @@ impl FollowerProgress {
             in_flight: None,
             proposals: 0,
             expand_from: MonotonicMillis(0),
-            expand_from_epoch: PartitionEpoch(0),
+            superseded_until: MonotonicMillis(0),
         }
     }
 
@@ -228,6 +232,7 @@ impl FollowerProgress {
     /// so it either was already applied or never will be.
     pub fn clear_in_flight(&mut self) {
         self.in_flight = None;
+        self.superseded_until = MonotonicMillis(0);
     }
 
     /// Returns the committed ISR.
@@ -388,7 +393,7 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> Option<IsrProposal> {
-        let backs_off = now < self.expand_from || partition_epoch < self.expand_from_epoch;
+        let backs_off = now < self.expand_from || now < self.superseded_until;
         if self.in_flight.is_some() || backs_off || self.isr.len() > self.followers.len() {
             return None;
         }
@@ -458,10 +463,11 @@ impl FollowerProgress {
         self.expand_from = now.plus(EXPAND_BACKOFF.as_millis() as u64);
     }
 
-    /// Delays the next expansion until the metadata has this partition epoch. An earlier one is certain to fail, and
-    /// its members would hold back the high watermark until then.
-    pub fn wait_for_epoch(&mut self, partition_epoch: PartitionEpoch) {
-        self.expand_from_epoch = self.expand_from_epoch.max(partition_epoch);
+    /// Reverts to the committed ISR, and neither proposes nor waits for other followers until newer metadata arrives.
+    /// An expansion is certain to fail before that, and its members would hold back the high watermark.
+    pub fn supersede(&mut self, now: MonotonicMillis) {
+        self.roll_back();
+        self.superseded_until = now.plus(SUPERSEDED_WAIT.as_millis() as u64);
     }
 
     fn propose(
@@ -511,7 +517,9 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> bool {
-        follower.is_caught_up(leader_end, now, self.lag_max) && self.is_eligible(follower, brokers)
+        now >= self.superseded_until
+            && follower.is_caught_up(leader_end, now, self.lag_max)
+            && self.is_eligible(follower, brokers)
     }
 
     /// Returns whether the controller would accept the follower into the ISR: its broker is active, and it has fetched

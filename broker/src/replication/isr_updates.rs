@@ -187,9 +187,7 @@ fn results(response: &AlterPartitionResponse) -> ProposalResults {
                     isr: partition.isr.iter().map(|member| BrokerId::from(*member)).collect(),
                 },
                 // A controller that does not bump the partition epoch sends none.
-                ErrorCode::IneligibleReplica if partition.partition_epoch > 0 => {
-                    IsrResponse::Superseded(PartitionEpoch(partition.partition_epoch))
-                }
+                ErrorCode::IneligibleReplica if partition.partition_epoch > 0 => IsrResponse::Superseded,
                 error => IsrResponse::Rejected(error),
             };
             by_partition.insert(tp, result);
@@ -257,6 +255,6 @@ mod tests {
             let topic = wire::TopicData::default().with_topic_id(tp.topic_id.0).with_partitions(vec![rejected]);
             results(&AlterPartitionResponse::default().with_topics(vec![topic])).get(&tp)
         };
-        assert_eq!([0, 1].map(result), [IsrResponse::Rejected(error), IsrResponse::Superseded(PartitionEpoch(1))]);
+        assert_eq!([0, 1].map(result), [IsrResponse::Rejected(error), IsrResponse::Superseded]);
     }
 }

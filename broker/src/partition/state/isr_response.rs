@@ -37,10 +37,7 @@ impl PartitionState {
         let (local, min_isr) = (self.local, self.effective_min_isr());
         let ReplicaRole::Leader(progress) = &mut self.role else { return AlterPartitionResult::Stale };
         match response {
-            IsrResponse::Superseded(bumped) if leader_epoch == self.leader_epoch => {
-                progress.back_off(now);
-                progress.wait_for_epoch(*bumped);
-            }
+            IsrResponse::Superseded => progress.back_off(now),
             IsrResponse::Rejected(error) if error_action(*error) == IsrErrorAction::RollBack => progress.back_off(now),
             _ => {}
         }
@@ -61,8 +58,8 @@ impl PartitionState {
                 self.partition_epoch = *partition_epoch;
                 AlterPartitionResult::Committed
             }
-            IsrResponse::Superseded(_) => {
-                progress.roll_back();
+            IsrResponse::Superseded => {
+                progress.supersede(now);
                 AlterPartitionResult::RolledBack
             }
             IsrResponse::Rejected(error) => match error_action(*error) {

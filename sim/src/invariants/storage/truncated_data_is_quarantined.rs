@@ -7,7 +7,7 @@ use crate::{
     invariants::{Invariant, Reliance},
     ledger::{Batch, Ledger},
 };
-use broker::event::ReplicaEvent;
+use broker::event::{DirectoryAction, ReplicaEvent};
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,6 +124,11 @@ impl Invariant for TruncatedDataIsQuarantined {
             let batches = replica.log.all().iter().filter(|batch| batch.base_offset >= from);
             let intact = batches.filter(|batch| !ledger.is_corrupt_at(broker, partition, batch.base_offset));
             self.quarantined.entry((broker, partition)).or_default().extend(intact.map(identity));
+        }
+        if let AnyEvent::Replica(ReplicaEvent::Directory { partition, action: DirectoryAction::QuarantineDeleted }) =
+            observed.event
+        {
+            self.quarantined.remove(&(broker, *partition));
         }
         Ok(())
     }

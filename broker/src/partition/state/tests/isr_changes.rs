@@ -57,9 +57,11 @@ fn isr_expansion_backs_off_when_metadata_overtakes_rejection() {
 
 #[test]
 fn isr_expansion_waits_for_partition_epoch_that_superseded_last_one() {
-    let rejected = alone_in_isr().fetched(2, 0).responded(IsrResponse::Superseded(PartitionEpoch(6)));
+    let rejected = alone_in_isr().fetched(2, 0).responded(IsrResponse::Superseded);
     let waiting = rejected.at(1).fetched(2, 0);
     assert!(!progress(&waiting).is_in_flight());
+    assert_eq!(waiting.clone().appended(5).state.high_watermark(), Offset(5));
+    assert!(progress(&waiting.clone().at(31).fetched(2, 0)).is_in_flight(), "the wait is limited");
     assert!(progress(&waiting.metadata(1, 1, 6, &[1])).is_in_flight());
 }
 
