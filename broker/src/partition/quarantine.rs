@@ -47,6 +47,15 @@ pub(super) enum QuarantineState {
     Copied { from: Offset, log_end_offset: Offset, truncations: u64, leader_epoch: LeaderEpoch },
 }
 
+/// Why a truncation quarantines records, which determines how long they are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum QuarantineCause {
+    /// The leader may not have the records. They stay for `log.stray.retention.ms`.
+    Divergence,
+    /// The records follow a gap. They stay until they are re-replicated.
+    Gap,
+}
+
 /// The reason why records were not quarantined.
 #[derive(Debug, thiserror::Error)]
 enum QuarantineError {
@@ -75,7 +84,12 @@ impl Partition {
 
     /// Returns whether a truncation to `to` must wait for the removed records to be quarantined, and starts the copy if
     /// needed.
-    pub(super) fn start_quarantine(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, to: Offset) -> bool {
+    pub(super) fn start_quarantine(
+        self: &Arc<Self>,
+        replica: &mut LockGuard<'_, Replica>,
+        to: Offset,
+        cause: QuarantineCause,
+    ) -> bool {
         let log_end_offset = replica.state.log_end_offset();
         if mutated!("truncates-without-copy", to >= log_end_offset, true) {
             return false;
@@ -89,7 +103,7 @@ impl Partition {
             }
             QuarantineState::Idle | QuarantineState::Copied { .. } => {
                 replica.quarantine = QuarantineState::Copying;
-                task::spawn("log-quarantine", self.clone().run_quarantine(to));
+                task::spawn("log-quarantine", self.clone().run_quarantine(to, cause));
                 true
             }
         }
@@ -142,9 +156,14 @@ impl Partition {
         self.context.image.get().partition(self.id)?.unclean_epoch
     }
 
-    async fn run_quarantine(self: Arc<Self>, from: Offset) {
+    async fn run_quarantine(self: Arc<Self>, from: Offset, cause: QuarantineCause) {
         let state = match self.quarantine(from).await {
-            Ok((state, _)) => state,
+            Ok((state, stray)) => {
+                if cause == QuarantineCause::Gap {
+                    self.context.repairs.insert(self.pending_repair(stray, 0));
+                }
+                state
+            }
             Err(error) => {
                 self.on_quarantine_failure(from, error).await;
                 QuarantineState::Idle

@@ -7,6 +7,7 @@ use super::Partition;
 use super::failure::shows_cleaning;
 use super::fetching::epoch_end;
 use super::flushing::PendingFlush;
+use super::quarantine::QuarantineCause;
 use super::state::{EpochEnd, FollowerPosition, ReplicaRole, Truncation};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
@@ -232,8 +233,8 @@ impl Partition {
         }
         let truncation = decide(&TruncationView { log_end_offset: fetch_offset(&replica), log: &replica.log });
         let has_records = replica.log.size() > 0;
-        if let Some(from) = self.quarantine_offset(&replica, truncation)
-            && self.start_quarantine(&mut replica, from)
+        if let Some((from, cause)) = self.records_to_quarantine(&replica, truncation)
+            && self.start_quarantine(&mut replica, from, cause)
         {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
         }
@@ -283,8 +284,12 @@ impl Partition {
         Ok(ReplicationResult { is_current: true, flush: None, pending_sync })
     }
 
-    /// Returns the offset from which a truncation removes records, if they may have been acknowledged.
-    fn quarantine_offset(&self, replica: &super::Replica, truncation: Truncation) -> Option<Offset> {
+    /// Returns the offset from which a truncation removes records and why they may have been acknowledged, if they may.
+    fn records_to_quarantine(
+        &self,
+        replica: &super::Replica,
+        truncation: Truncation,
+    ) -> Option<(Offset, QuarantineCause)> {
         let (from, is_past_gap) = match truncation {
             Truncation::To(offset) => (offset, false),
             // Records that the leader has deleted are not quarantined. Later records exist only if this log has a gap,
@@ -292,11 +297,14 @@ impl Partition {
             Truncation::RestartAt(offset) => (offset, replica.log.is_missing_records()),
             Truncation::None => return None,
         };
-        let may_be_acknowledged =
-            is_past_gap || from < replica.state.high_watermark() || self.may_be_last_copy(replica);
+        let cause = if from < replica.state.high_watermark() || self.may_be_last_copy(replica) {
+            QuarantineCause::Divergence
+        } else {
+            is_past_gap.then_some(QuarantineCause::Gap)?
+        };
         // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
         // inside a batch.
-        (replica.log.size() > 0 && may_be_acknowledged).then_some(from)
+        (replica.log.size() > 0).then_some((from, cause))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::partition::replicating::LeaderData;
+use crate::partition::state::Truncation;
 use crate::partition::transactions::TransactionMarker;
 use crate::report;
 use metadata::record::ConfigResource;
@@ -430,6 +431,32 @@ fn follower_on_full_disk_truncates_to_gap_only_with_two_other_copies() {
             fixture.disk.set_faults(simulated::DiskFaults { no_space: true, ..Default::default() });
             receive(&partition, 5).await;
             assert_eq!(fixture.disk.files().contains(&format!("orders-0/{:020}.log", 15)), is_kept);
+        });
+    }
+}
+
+#[test]
+fn records_quarantined_at_log_restart_are_deleted_after_repair_only_if_gap_was_sole_cause() {
+    // The gap starts at offset 5, where the high watermark stops.
+    for (leader_start, is_unclean, is_kept) in [(7, false, false), (7, true, true), (3, false, true)] {
+        run(move || async move {
+            let (mut fixture, _) = compacted(1).await;
+            if !is_unclean {
+                fixture.publish(&[clean_election(1, &[1, 2])]);
+            }
+            let partition = restart_as_follower(&mut fixture, Some(5)).await;
+            for _ in 0..2 {
+                let position = partition.follower_position(partition.status().leader_epoch).unwrap();
+                partition.truncate(&position, |_| Truncation::RestartAt(Offset(leader_start))).unwrap();
+                time::sleep(Duration::from_secs(1)).await;
+            }
+            assert_eq!(partition.status().log_end_offset, Offset(leader_start));
+            let has_stray = |fixture: &Fixture| fixture.directories().iter().any(|name| name.ends_with("-stray"));
+            fixture.partitions().finish_repairs(0).await;
+            assert!(has_stray(&fixture), "the replica is not in the ISR yet");
+            fixture.publish(&[clean_election(2, &[1, 2])]);
+            fixture.partitions().finish_repairs(0).await;
+            assert_eq!(has_stray(&fixture), is_kept, "leader starts at {leader_start}, unclean: {is_unclean}");
         });
     }
 }
