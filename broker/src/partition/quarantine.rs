@@ -44,7 +44,7 @@ pub(super) enum QuarantineState {
     /// The copy is in progress.
     Copying,
     /// The records from `from` to the log end were copied, as of the given truncation count and leader epoch.
-    Copied { from: Offset, log_end_offset: Offset, truncations: u64, leader_epoch: LeaderEpoch },
+    Copied { from: Offset, log_end_offset: Offset, truncations: u64, leader_epoch: LeaderEpoch, cause: QuarantineCause },
 }
 
 /// Why a truncation quarantines records, which determines how long they are kept.
@@ -52,7 +52,7 @@ pub(super) enum QuarantineState {
 pub(super) enum QuarantineCause {
     /// The leader may not have the records. They stay for `log.stray.retention.ms`.
     Divergence,
-    /// The records follow a gap. They stay until they are re-replicated.
+    /// The records follow a gap, and the leader's log covers them. They stay until they are re-replicated.
     Gap,
 }
 
@@ -94,10 +94,16 @@ impl Partition {
         if mutated!("truncates-without-copy", to >= log_end_offset, true) {
             return false;
         }
+        let current_epoch = replica.state.leader_epoch();
+        // The copy of the records after a gap may have been deleted, so it permits only the truncation it was made for.
         match replica.quarantine {
             QuarantineState::Copying => true,
-            QuarantineState::Copied { from, log_end_offset: end, truncations, .. }
-                if from <= to && end == log_end_offset && truncations == replica.truncations =>
+            QuarantineState::Copied { from, log_end_offset: end, truncations, leader_epoch, cause: copied_for }
+                if from <= to
+                    && end == log_end_offset
+                    && truncations == replica.truncations
+                    && (copied_for == QuarantineCause::Divergence
+                        || (cause == copied_for && leader_epoch == current_epoch)) =>
             {
                 false
             }
@@ -157,7 +163,7 @@ impl Partition {
     }
 
     async fn run_quarantine(self: Arc<Self>, from: Offset, cause: QuarantineCause) {
-        let state = match self.quarantine(from).await {
+        let state = match self.quarantine(from, cause).await {
             Ok((state, stray)) => {
                 if cause == QuarantineCause::Gap {
                     self.context.repairs.insert(self.pending_repair(stray, 0));
@@ -187,7 +193,7 @@ impl Partition {
             from.filter(|from| *from < replica.log.log_end_offset())
         };
         let Some(from) = from else { return true };
-        match self.quarantine(from).await {
+        match self.quarantine(from, QuarantineCause::Gap).await {
             Ok((_, stray)) => {
                 if !may_be_last_copy {
                     // The truncation frees the space that the new copy needs.
@@ -224,7 +230,11 @@ impl Partition {
     }
 
     /// Copies the records starting at `from` to a new `-stray` directory, and returns its name too.
-    async fn quarantine(&self, from: Offset) -> Result<(QuarantineState, String), QuarantineError> {
+    async fn quarantine(
+        &self,
+        from: Offset,
+        cause: QuarantineCause,
+    ) -> Result<(QuarantineState, String), QuarantineError> {
         // Many partitions may truncate at the same time, and they share the disk.
         let _permit = self.context.quarantine_permits[self.directory()].acquire().await;
         let (copy, start) = {
@@ -244,7 +254,7 @@ impl Partition {
             "quarantined records before truncation: the leader may not have them"
         );
         observe::emit(|| ReplicaEvent::Quarantined { partition: self.id, from });
-        Ok((QuarantineState::Copied { from, log_end_offset, truncations, leader_epoch }, directory))
+        Ok((QuarantineState::Copied { from, log_end_offset, truncations, leader_epoch, cause }, directory))
     }
 
     async fn copy_to_stray(&self, mut copy: StrayCopy, from: Offset, start: CopyStart) -> Result<(), QuarantineError> {

@@ -157,7 +157,7 @@ impl Partition {
                 Some(true) => replica.log.confirm_last_batch(),
                 Some(false) => {
                     drop(replica);
-                    return Ok(self.truncate(position, |_| Truncation::To(own.base_offset))?);
+                    return Ok(self.truncate(position, None, |_| Truncation::To(own.base_offset))?);
                 }
                 None => {}
             }
@@ -219,12 +219,14 @@ impl Partition {
     /// Truncates the log at the divergence that the leader reported for a fetch from `position`
     /// (`AbstractFetcherThread.truncateOnFetchResponse`). The leader's high watermark and log start offset arrive with
     /// the next fetch. Records that may have been acknowledged are quarantined first, and a later call truncates them.
+    /// `leader_end` is the leader's log end offset, if the caller has looked it up.
     ///
     /// # Errors
     /// If the disk fails, which takes the replica offline.
     pub fn truncate(
         self: &Arc<Self>,
         position: &FollowerPosition,
+        leader_end: Option<Offset>,
         decide: impl FnOnce(&TruncationView<'_>) -> Truncation,
     ) -> Result<ReplicationResult, LogError> {
         let mut replica = self.replica.lock();
@@ -233,7 +235,7 @@ impl Partition {
         }
         let truncation = decide(&TruncationView { log_end_offset: fetch_offset(&replica), log: &replica.log });
         let has_records = replica.log.size() > 0;
-        if let Some((from, cause)) = self.records_to_quarantine(&replica, truncation)
+        if let Some((from, cause)) = self.records_to_quarantine(&replica, truncation, leader_end)
             && self.start_quarantine(&mut replica, from, cause)
         {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
@@ -289,6 +291,7 @@ impl Partition {
         &self,
         replica: &super::Replica,
         truncation: Truncation,
+        leader_end: Option<Offset>,
     ) -> Option<(Offset, QuarantineCause)> {
         let (from, is_past_gap) = match truncation {
             Truncation::To(offset) => (offset, false),
@@ -299,8 +302,12 @@ impl Partition {
         };
         let cause = if from < replica.state.high_watermark() || self.may_be_last_copy(replica) {
             QuarantineCause::Divergence
+        } else if !is_past_gap {
+            return None;
+        } else if leader_end.is_some_and(|end| end >= replica.state.log_end_offset()) {
+            QuarantineCause::Gap
         } else {
-            is_past_gap.then_some(QuarantineCause::Gap)?
+            QuarantineCause::Divergence
         };
         // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
         // inside a batch.

@@ -340,7 +340,7 @@ impl Fetcher {
             Ok((start, end)) => {
                 tracing::info!(partition = %tp, offset = sent.fetch_offset.0, leader_start = start.0, leader_end = end.0, "fetch offset out of range");
                 let mut stays = false;
-                let copied = partition.truncate(sent, |view| {
+                let copied = partition.truncate(sent, Some(end), |view| {
                     let cut = truncation::on_out_of_range(view.log_end_offset, start, end);
                     stays = cut == Truncation::None;
                     cut
@@ -415,7 +415,7 @@ async fn restart_at_batch(
 ) -> Result<ReplicationResult, ErrorCode> {
     reachable!("an empty log restarts at the batch that contains the leader's log start offset");
     let restarted =
-        partition.truncate(sent, |_| Truncation::RestartAt(base_offset)).map_err(|error| error.error_code())?;
+        partition.truncate(sent, None, |_| Truncation::RestartAt(base_offset)).map_err(|error| error.error_code())?;
     if let Some(settled) = restarted.pending_sync {
         // A failed sync takes the replica offline, and the append below then fails.
         let _ = settled.await;
@@ -444,7 +444,7 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
             leader_epoch: LeaderEpoch(data.diverging_epoch.epoch),
             end_offset: Offset(data.diverging_epoch.end_offset),
         };
-        let copied = partition.truncate(sent, |view| {
+        let copied = partition.truncate(sent, None, |view| {
             let to = truncation::truncate_to(leader, view.epoch_end(leader.leader_epoch), view.log_end_offset);
             truncation::truncation_for(to, Offset(data.log_start_offset))
         });

@@ -23,7 +23,7 @@ async fn follower() -> Fixture {
 /// Requests a truncation as a fetch response would, and returns the resulting log end offset.
 fn truncate(fixture: &Fixture, to: i64) -> i64 {
     let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
-    fixture.partition.truncate(&position, |_| Truncation::To(Offset(to))).unwrap();
+    fixture.partition.truncate(&position, None, |_| Truncation::To(Offset(to))).unwrap();
     fixture.partition.status().log_end_offset.0
 }
 
@@ -84,7 +84,7 @@ fn follower_quarantines_nothing_when_empty_log_restarts_at_lower_offset() {
         // The leader's log starts at 15, inside a batch that starts at 10.
         for start in [Offset(15), Offset(10)] {
             let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
-            fixture.partition.truncate(&position, |_| Truncation::RestartAt(start)).unwrap();
+            fixture.partition.truncate(&position, None, |_| Truncation::RestartAt(start)).unwrap();
             wait_for_copy().await;
             assert_eq!((fixture.partition.status().log_end_offset, strays(&fixture)), (start, 0));
         }

@@ -435,10 +435,24 @@ fn follower_on_full_disk_truncates_to_gap_only_with_two_other_copies() {
     }
 }
 
+/// Requests a truncation as a fetch response would, and waits for the quarantine that it may start.
+async fn request_truncation(partition: &Arc<Partition>, truncation: Truncation, leader_end: i64) {
+    let position = partition.follower_position(partition.status().leader_epoch).unwrap();
+    partition.truncate(&position, Some(Offset(leader_end)), |_| truncation).unwrap();
+    time::sleep(Duration::from_secs(1)).await;
+}
+
+/// Ends the finished repairs, and returns whether quarantined data remains.
+async fn keeps_stray(fixture: &Fixture) -> bool {
+    fixture.partitions().finish_repairs(0).await;
+    fixture.directories().iter().any(|name| name.ends_with("-stray"))
+}
+
 #[test]
-fn records_quarantined_at_log_restart_are_deleted_after_repair_only_if_gap_was_sole_cause() {
-    // The gap starts at offset 5, where the high watermark stops.
-    for (leader_start, is_unclean, is_kept) in [(7, false, false), (7, true, true), (3, false, true)] {
+fn records_quarantined_at_log_restart_are_deleted_after_repair_only_if_leader_has_them() {
+    // The log ends at offset 60. Its gap starts at offset 5, where the high watermark stops.
+    let cases = [(7, 60, false, false), (7, 59, false, true), (7, 60, true, true), (3, 60, false, true)];
+    for (start, end, is_unclean, is_kept) in cases {
         run(move || async move {
             let (mut fixture, _) = compacted(1).await;
             if !is_unclean {
@@ -446,19 +460,32 @@ fn records_quarantined_at_log_restart_are_deleted_after_repair_only_if_gap_was_s
             }
             let partition = restart_as_follower(&mut fixture, Some(5)).await;
             for _ in 0..2 {
-                let position = partition.follower_position(partition.status().leader_epoch).unwrap();
-                partition.truncate(&position, |_| Truncation::RestartAt(Offset(leader_start))).unwrap();
-                time::sleep(Duration::from_secs(1)).await;
+                request_truncation(&partition, Truncation::RestartAt(Offset(start)), end).await;
             }
-            assert_eq!(partition.status().log_end_offset, Offset(leader_start));
-            let has_stray = |fixture: &Fixture| fixture.directories().iter().any(|name| name.ends_with("-stray"));
-            fixture.partitions().finish_repairs(0).await;
-            assert!(has_stray(&fixture), "the replica is not in the ISR yet");
+            assert_eq!(partition.status().log_end_offset, Offset(start));
+            assert!(keeps_stray(&fixture).await, "the replica is not in the ISR yet");
             fixture.publish(&[clean_election(2, &[1, 2])]);
-            fixture.partitions().finish_repairs(0).await;
-            assert_eq!(has_stray(&fixture), is_kept, "leader starts at {leader_start}, unclean: {is_unclean}");
+            assert_eq!(keeps_stray(&fixture).await, is_kept, "leader has {start}..{end}, unclean: {is_unclean}");
         });
     }
+}
+
+#[test]
+fn follower_quarantines_again_when_copy_after_gap_was_deleted_without_truncation() {
+    run(|| async {
+        let (mut fixture, _) = compacted(1).await;
+        fixture.publish(&[clean_election(1, &[1, 2])]);
+        let partition = restart_as_follower(&mut fixture, Some(5)).await;
+        request_truncation(&partition, Truncation::RestartAt(Offset(7)), 60).await;
+        let position = partition.follower_position(partition.status().leader_epoch).unwrap();
+        assert!(partition.skip_deleted_gap(&position, Offset(10)).unwrap());
+        fixture.publish(&[clean_election(2, &[1, 2])]);
+        assert!(!keeps_stray(&fixture).await);
+        fixture.publish(&[with_replicas(leader_change(1, Some(3), &[3]), &[1, 2, 3])]);
+        time::sleep(Duration::from_secs(1)).await;
+        request_truncation(&partition, Truncation::To(Offset(12)), 12).await;
+        assert!(keeps_stray(&fixture).await);
+    });
 }
 
 #[test]
