@@ -44,7 +44,14 @@ pub(super) enum QuarantineState {
     /// The copy is in progress.
     Copying,
     /// The records from `from` to the log end were copied, as of the given truncation count and leader epoch.
-    Copied { from: Offset, log_end_offset: Offset, truncations: u64, leader_epoch: LeaderEpoch, cause: QuarantineCause },
+    Copied {
+        from: Offset,
+        log_end_offset: Offset,
+        truncations: u64,
+        leader_epoch: LeaderEpoch,
+        /// Why they were copied.
+        cause: QuarantineCause,
+    },
 }
 
 /// Why a truncation quarantines records, which determines how long they are kept.

@@ -315,7 +315,7 @@ impl TestCluster {
                     let local: Option<EpochEnd> = view.epoch_end(leader.leader_epoch);
                     Truncation::To(truncation::truncate_to(leader, local, view.log_end_offset))
                 };
-                node.partition.truncate(&requested, truncation).unwrap()
+                node.partition.truncate(&requested, None, truncation).unwrap()
             }
             None => {
                 let data = LeaderData {
