@@ -462,7 +462,8 @@ fn records_quarantined_at_log_restart_are_deleted_after_repair_only_if_leader_ha
             for _ in 0..2 {
                 request_truncation(&partition, Truncation::RestartAt(Offset(start)), end).await;
             }
-            assert_eq!(partition.status().log_end_offset, Offset(start));
+            assert_eq!(receive(&partition, start).await, start);
+            assert!(!partition.is_missing_records());
             assert!(keeps_stray(&fixture).await, "the replica is not in the ISR yet");
             fixture.publish(&[clean_election(2, &[1, 2])]);
             assert_eq!(keeps_stray(&fixture).await, is_kept, "leader has {start}..{end}, unclean: {is_unclean}");
