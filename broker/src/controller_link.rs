@@ -10,7 +10,7 @@
 //! loss.
 
 use crate::controller_addresses::ControllerAddresses;
-use client::{ClientError, Connection, ConnectionOptions};
+use connection::{ClientError, Connection, ConnectionOptions};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;

@@ -1,6 +1,6 @@
 //! Connections to other brokers: where they go, and how this broker authenticates.
 
-use client::{BrokerIdentity, ConnectionOptions};
+use connection::{BrokerIdentity, ConnectionOptions};
 use metadata::image::Image;
 use protocol::{ids::BrokerId, internal::is_node_client_id};
 use security::ClientSecurity;

@@ -14,7 +14,7 @@ use crate::{
     failure::BrokerFailure, partition::context::monotonic_now,
 };
 use bytes::Bytes;
-use client::{ClientError, Connection, ConnectionOptions};
+use connection::{ClientError, Connection, ConnectionOptions};
 use metadata::{
     delta::{Delta, MetadataChanges},
     image::{Image, SnapshotError, UnsupportedMetadataVersion},

@@ -57,8 +57,8 @@ pub use reassignment::{ElectionType, Reassignment};
 pub use scram::{ScramCredentialChange, ScramCredentialInfo};
 pub use transactions::{ProducerDescription, TransactionDescription, TransactionFilter, TransactionListing};
 
+use crate::ClientError;
 use crate::cluster::Cluster;
-use crate::error::ClientError;
 use crate::retry::Backoff;
 use crate::wire::millis_on_wire;
 use call::Destination;

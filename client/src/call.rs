@@ -1,7 +1,7 @@
 //! Requests that close their connection when they time out. [`ClientError::close_on_timeout`] explains why.
 
+use crate::ClientError;
 use crate::connection::Connection;
-use crate::error::ClientError;
 use protocol::messages::Request;
 use std::time::Duration;
 

@@ -12,8 +12,8 @@ pub mod view;
 pub use pool::ConnectionPurpose;
 pub use view::{BrokerAddress, ClusterView, Leader, PartitionMetadata, TopicMetadata};
 
+use crate::ClientError;
 use crate::connection::{Connection, ConnectionOptions};
-use crate::error::ClientError;
 use crate::retry::Backoff;
 use crate::{PartitionName, now};
 use pool::{ConnectAttemptId, ConnectionPool, PoolLookup};

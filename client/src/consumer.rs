@@ -42,8 +42,8 @@ pub use membership::{ConsumerGroupMetadata, Generation, GroupError, MemberId};
 pub use options::{ConsumerOptions, IsolationLevel};
 pub use positions::{FetchPosition, OffsetResetStrategy, PositionError};
 
+use crate::ClientError;
 use crate::cluster::{Cluster, Leader};
-use crate::error::ClientError;
 use crate::wire::millis;
 use crate::{PartitionName, now};
 use bytes::Bytes;

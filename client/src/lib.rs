@@ -29,9 +29,9 @@
 pub mod admin;
 mod call;
 pub mod cluster;
-pub mod connection;
+#[cfg(test)]
+mod connection_tests;
 pub mod consumer;
-pub mod error;
 #[cfg(test)]
 mod fake;
 pub mod producer;
@@ -40,13 +40,14 @@ mod wire;
 
 pub use admin::{Admin, NewTopic};
 pub use cluster::{Cluster, ClusterOptions};
-pub use connection::{BrokerIdentity, Connection, ConnectionOptions, PendingResponse, PendingWrite};
+pub use connection::{
+    BrokerIdentity, ClientError, CloseCause, Connection, ConnectionOptions, PendingResponse, PendingWrite,
+};
 pub use consumer::{
     Assignor, ClassicProtocol, CommitError, Consumer, ConsumerError, ConsumerGroupMetadata, ConsumerOptions,
     ConsumerProtocol, ConsumerRecord, GroupError, GroupOptions, GroupProtocol, InstanceId, InstanceIdError,
     IsolationLevel, OffsetAndMetadata, OffsetResetStrategy, RebalanceListener,
 };
-pub use error::{ClientError, CloseCause};
 pub use producer::{
     Acks, ProduceError, Producer, ProducerOptions, ProducerRecord, RecordMetadata, TransactionError,
     TransactionIdentity, TransactionMisuse, TransactionOperation, UnansweredRequests,
@@ -55,6 +56,8 @@ pub use retry::Backoff;
 
 // The types of other crates that this API uses, so that an application needs no second dependency.
 pub use bytes::Bytes;
+/// The connection to one broker, and the events that it emits.
+pub use connection;
 /// Kafka's wire protocol: the remaining ids, ACLs, quotas, and the requests that a [`Connection`] sends.
 pub use protocol;
 pub use protocol::compression::Compression;

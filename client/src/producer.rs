@@ -42,8 +42,8 @@ pub use transactions::{
     TransactionError, TransactionIdentity, TransactionMisuse, TransactionOperation, UnansweredRequests,
 };
 
+use crate::ClientError;
 use crate::cluster::Cluster;
-use crate::error::ClientError;
 use crate::retry::Backoff;
 use crate::wire::millis;
 use crate::{PartitionName, now};

@@ -23,7 +23,7 @@ use crate::partition::context::{ReplicaContext, monotonic_now};
 use crate::partition::flushing::PendingFlush;
 use crate::partition::replicating::{LeaderData, ReplicationResult};
 use crate::partition::state::{EpochEnd, FollowerPosition, Truncation};
-use client::{ClientError, Connection, ConnectionOptions, PendingResponse};
+use connection::{ClientError, Connection, ConnectionOptions, PendingResponse};
 use futures_util::future::join_all;
 use partitions::{FetcherId, Visit};
 use protocol::error_code::ErrorCode;

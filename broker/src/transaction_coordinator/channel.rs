@@ -5,7 +5,7 @@
 //! destination delays no other. The channel never retries.
 
 use crate::inter_broker::InterBrokerClient;
-use client::{ClientError, Connection, ConnectionOptions};
+use connection::{ClientError, Connection, ConnectionOptions};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::Image;
 use protocol::{

@@ -1,7 +1,7 @@
 //! Creates, describes and deletes ACLs (KIP-140). A cluster without an authorizer returns `SECURITY_DISABLED`.
 
 use super::Admin;
-use crate::error::ClientError;
+use crate::ClientError;
 use crate::wire::text;
 use protocol::acl::{ANY, AclBinding, AclFilter, AclOperation, AclPermission, MATCH, PatternType, ResourceType};
 use protocol::error_code::ErrorCode;

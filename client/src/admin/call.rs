@@ -4,7 +4,7 @@
 //! are compiled once.
 
 use super::{ATTEMPT_TIMEOUT, Admin, back_off, coordinators::CONNECT_TIMEOUT};
-use crate::{cluster::ConnectionPurpose, connection::Connection, error::ClientError};
+use crate::{ClientError, cluster::ConnectionPurpose, connection::Connection};
 use protocol::{ids::BrokerId, messages::Request};
 use runtime::time::{self, Instant};
 use std::{pin::Pin, time::Duration};

@@ -3,7 +3,7 @@
 use super::Admin;
 use super::call::Destination;
 use super::description::{CLIENT_METRICS, ConfigResource, GROUP};
-use crate::error::ClientError;
+use crate::ClientError;
 use protocol::messages::ListConfigResourcesRequest;
 use runtime::time;
 

@@ -6,9 +6,9 @@
 
 use super::call::Destination;
 use super::{ATTEMPT_TIMEOUT, Admin, AdminResults, back_off};
+use crate::ClientError;
 use crate::cluster::ConnectionPurpose;
 use crate::cluster::coordinator::{CoordinatorType, coordinators};
-use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::Request;

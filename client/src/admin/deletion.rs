@@ -1,8 +1,8 @@
 //! DeleteRecords: advances the log start offset of partitions, with one request per leader.
 
 use super::{Admin, LeaderResults};
+use crate::ClientError;
 use crate::PartitionName;
-use crate::error::ClientError;
 use crate::wire::by_topic;
 use protocol::ids::{Offset, PartitionIndex};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};

@@ -1,7 +1,7 @@
 //! Pure. The argument and result types of the admin client for topics, brokers and configuration, independent of the
 //! wire format.
 
-use crate::error::ClientError;
+use crate::ClientError;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
 use protocol::messages::create_topics_response::CreatableTopicResult;

@@ -1,7 +1,7 @@
 //! Describes and upgrades the cluster's finalized feature levels, such as `metadata.version` (KIP-584).
 
 use super::Admin;
-use crate::error::ClientError;
+use crate::ClientError;
 use crate::wire::millis_on_wire;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::{ApiVersionsRequest, StrBytes, UpdateFeaturesRequest};

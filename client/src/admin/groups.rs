@@ -13,7 +13,7 @@ pub use offsets::PartitionResults;
 use super::call::Destination;
 use super::coordinators::{AdminApiHandler, is_coordinator_error};
 use super::{Admin, AdminResults, back_off};
-use crate::error::ClientError;
+use crate::ClientError;
 use crate::wire::text;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;

@@ -1,8 +1,8 @@
 //! Leader lookup and retries for admin requests that concern partitions, with one request per leader.
 
 use super::{ATTEMPT_TIMEOUT, Admin, back_off, metadata_request};
+use crate::ClientError;
 use crate::PartitionName;
-use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::{MetadataResponse, Request};

@@ -1,8 +1,8 @@
 //! DescribeLogDirs and AlterReplicaLogDirs: lists a broker's log directories, and moves replicas between them (KIP-113).
 
 use super::Admin;
+use crate::ClientError;
 use crate::PartitionName;
-use crate::error::ClientError;
 use crate::wire::indexes_by_topic;
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};

@@ -1,7 +1,7 @@
 //! Describes the controller quorum, and adds and removes its voters (KIP-853).
 
 use super::{Admin, back_off};
-use crate::{error::ClientError, wire::millis_on_wire};
+use crate::{ClientError, wire::millis_on_wire};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, DirectoryId, WallMillis},

@@ -1,7 +1,7 @@
 //! Describes and alters client quotas (KIP-546).
 
 use super::Admin;
-use crate::error::ClientError;
+use crate::ClientError;
 use crate::wire::text;
 use protocol::messages::alter_client_quotas_request::{self, EntityData, OpData};
 use protocol::messages::describe_client_quotas_request::ComponentData;

@@ -1,8 +1,8 @@
 //! Partition reassignment, leader election and broker unregistration.
 
 use super::{Admin, AdminResults, call::Destination};
+use crate::ClientError;
 use crate::PartitionName;
-use crate::error::ClientError;
 use crate::wire::{by_topic, indexes_by_topic};
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};

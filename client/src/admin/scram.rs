@@ -1,7 +1,7 @@
 //! Describes and alters SCRAM credentials (KIP-554).
 
 use super::Admin;
-use crate::error::ClientError;
+use crate::ClientError;
 use crate::wire::text;
 use protocol::error_code::ErrorCode;
 use protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};

@@ -6,9 +6,9 @@
 use super::call::Destination;
 use super::coordinators::AdminApiHandler;
 use super::{Admin, AdminResults, LeaderResults, TopicDescription, back_off, metadata_request};
+use crate::ClientError;
 use crate::PartitionName;
 use crate::cluster::coordinator::CoordinatorType;
-use crate::error::ClientError;
 use crate::wire::{indexes_by_topic, millis, text};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{

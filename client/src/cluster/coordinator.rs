@@ -1,7 +1,7 @@
 //! Coordinator discovery (FindCoordinator) for groups and transactional ids.
 
 use super::Cluster;
-use crate::error::ClientError;
+use crate::ClientError;
 use crate::wire::text;
 use protocol::ids::BrokerId;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, StrBytes};

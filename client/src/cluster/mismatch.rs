@@ -4,8 +4,8 @@
 //! can distinguish the two.
 
 use super::ClusterOptions;
+use crate::ClientError;
 use crate::connection::{Connection, ConnectionOptions};
-use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{SaslHandshakeRequest, StrBytes};
 

@@ -6,9 +6,9 @@
 //! Runs as one task, spawned by `cluster`.
 
 use super::{RefreshResult, Shared, connection, mismatch};
+use crate::ClientError;
 use crate::cluster::ConnectionPurpose;
 use crate::connection::Connection;
-use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::metadata_request::MetadataRequestTopic;

@@ -2,9 +2,9 @@
 //!
 //! Each call sends one request to one leader, for all the given partitions, and does not retry.
 
+use crate::ClientError;
 use crate::PartitionName;
 use crate::cluster::{Cluster, ConnectionPurpose, Leader};
-use crate::error::ClientError;
 use crate::wire::by_topic;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset, WallMillis};

@@ -3,7 +3,7 @@
 //! A history checker, like a careful application, must distinguish the three: a *rejected* record will never be
 //! consumed, but a record with an *unknown* outcome may be.
 
-use crate::error::ClientError;
+use crate::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{Offset, PartitionIndex, TopicId, WallMillis};
 

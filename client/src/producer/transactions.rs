@@ -40,9 +40,9 @@ pub(super) use manager::TransactionManager;
 
 use super::accumulator::CompletedBatch;
 use super::{Producer, Shared, State, Waiter};
+use crate::ClientError;
 use crate::consumer::ConsumerGroupMetadata;
 use crate::consumer::group::offset_commit::OffsetMap;
-use crate::error::ClientError;
 use crate::now;
 use crate::retry::Backoff;
 use exchange::{TransactionRequest, TransactionResponse};

@@ -15,7 +15,7 @@ use super::{
     voter::{LocalVoter, PeerMismatch},
 };
 use bytes::Bytes;
-use client::{ClientError, Connection, ConnectionOptions};
+use connection::{ClientError, Connection, ConnectionOptions};
 use openraft::{
     OptionalSend, RaftNetworkV2,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},

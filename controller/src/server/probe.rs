@@ -4,7 +4,7 @@
 //! whether to probe again.
 
 use crate::{ControllerConfig, control::ProbeResult, raft::applied::AppliedMetadata};
-use client::{ClientError, Connection, ConnectionOptions};
+use connection::{ClientError, Connection, ConnectionOptions};
 use futures_util::future::join_all;
 use metadata::image::{BrokerImage, Image};
 use protocol::{

@@ -1,7 +1,7 @@
 //! A fake broker for controller tests: it registers, sends heartbeats and forwards client requests.
 
 use bytes::Bytes;
-use client::{Connection, ConnectionOptions};
+use connection::{Connection, ConnectionOptions};
 use protocol::{
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, decode_response, encode_request},
@@ -43,7 +43,7 @@ pub struct FakeBroker {
     active: Option<(BrokerId, Connection)>,
 }
 
-pub async fn connect(address: &str) -> Result<Connection, client::ClientError> {
+pub async fn connect(address: &str) -> Result<Connection, connection::ClientError> {
     let options = ConnectionOptions {
         client_id: "test".to_owned(),
         connect_timeout: Duration::from_millis(500),

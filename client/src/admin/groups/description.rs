@@ -1,9 +1,9 @@
 //! Pure. The result types of the admin client for consumer groups, independent of the wire format.
 
+use crate::ClientError;
 use crate::PartitionName;
 use crate::consumer::MemberId;
 use crate::consumer::consumer_protocol::{PROTOCOL_TYPE, decode_assignment};
-use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::list_groups_response::ListedGroup;

@@ -1,11 +1,11 @@
 //! Lists, alters and deletes the committed offsets of consumer groups.
 
 use super::{AdminApiHandler, AdminResults, is_coordinator_error};
+use crate::ClientError;
 use crate::PartitionName;
 use crate::admin::Admin;
 use crate::consumer::OffsetAndMetadata;
 use crate::consumer::group::offset_commit::{OffsetMap, commit_topics};
-use crate::error::ClientError;
 use crate::wire::{by_topic, text};
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};

@@ -3,11 +3,11 @@
 //!
 //! Requests are not retried here, apart from the cluster's reconnects.
 
+use crate::ClientError;
 use crate::cluster::coordinator::CoordinatorType;
 use crate::cluster::{Cluster, ConnectionPurpose};
 use crate::consumer::membership::LeaveRequest;
 use crate::consumer::{Shared, now};
-use crate::error::ClientError;
 use protocol::ids::BrokerId;
 use protocol::messages::{LeaveGroupRequest, Request, StrBytes};
 use std::time::Duration;

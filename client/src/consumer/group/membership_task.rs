@@ -5,10 +5,10 @@
 //! consumer closes.
 
 use super::coordinator;
+use crate::ClientError;
 use crate::cluster::ConnectionPurpose;
 use crate::consumer::membership::{Incarnation, MembershipAction, MembershipResponse, SubscriptionMetadata};
 use crate::consumer::{Shared, now};
-use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, MonotonicMillis, TopicId};
 use protocol::messages::Request;

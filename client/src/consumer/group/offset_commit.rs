@@ -4,10 +4,10 @@
 //! and sent one at a time. Errors are also reported to the membership state machine.
 
 use super::coordinator;
+use crate::ClientError;
 use crate::PartitionName;
 use crate::consumer::membership::{ConsumerGroupMetadata, Incarnation, MemberId};
 use crate::consumer::{Consumer, FetchPosition, Shared, now};
-use crate::error::ClientError;
 use crate::wire::{by_topic, millis, text};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, MonotonicMillis, Offset};

@@ -6,13 +6,13 @@
 
 use super::coordinator;
 use super::offset_commit::{CommitError, OffsetAndMetadata, OffsetMap};
+use crate::ClientError;
 use crate::PartitionName;
 use crate::cluster::ConnectionPurpose;
 use crate::consumer::membership::{MemberEpoch, MemberId};
 use crate::consumer::offsets::{PartitionResponses, code_of};
 use crate::consumer::positions::{FetchPosition, FetchToken};
 use crate::consumer::{Consumer, Shared, now};
-use crate::error::ClientError;
 use crate::wire::{indexes_by_topic, millis, text};
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_fetch_request::{

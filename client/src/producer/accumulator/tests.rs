@@ -2,7 +2,7 @@
 //! requests.
 
 use super::*;
-use crate::error::CloseCause;
+use crate::CloseCause;
 use crate::fake::FakePartition;
 use crate::producer::outcome::{classify_code, classify_error};
 use crate::producer::sequence::SequenceStamp;

@@ -1,6 +1,6 @@
 //! Pure. The errors of a transactional producer, in the classes of KIP-1050: each names what the caller must do next.
 
-use crate::error::ClientError;
+use crate::ClientError;
 use protocol::error_code::ErrorCode;
 
 /// An error from one of the producer's transaction methods.

@@ -16,10 +16,10 @@
 use super::error::{TransactionError, TransactionMisuse, TransactionOperation};
 use super::error::{fenced, invalid_state, is_fatal, is_unanswered, may_take_effect, suggests_stale_epoch};
 use super::exchange::{TransactionIdentity, TransactionRequest, TransactionResponse, UnansweredRequests};
+use crate::ClientError;
 use crate::PartitionName;
 use crate::consumer::ConsumerGroupMetadata;
 use crate::consumer::group::offset_commit::OffsetMap;
-use crate::error::ClientError;
 use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};

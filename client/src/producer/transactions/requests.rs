@@ -3,12 +3,12 @@
 //! A broker recognizes TV2 by the version of a request (KIP-890), so a TV1 producer stays below those versions.
 
 use super::exchange::{TransactionIdentity, TransactionRequest, TransactionResponse};
+use crate::ClientError;
 use crate::PartitionName;
 use crate::cluster::coordinator::CoordinatorType;
 use crate::cluster::{Cluster, ConnectionPurpose};
 use crate::consumer::ConsumerGroupMetadata;
 use crate::consumer::group::offset_commit::OffsetMap;
-use crate::error::ClientError;
 use crate::producer::ProducerOptions;
 use crate::wire::{by_topic, indexes_by_topic, millis_on_wire, text};
 use protocol::error_code::ErrorCode;

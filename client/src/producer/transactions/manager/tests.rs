@@ -1,8 +1,8 @@
 //! Tests of the transaction state machine. Each passes responses by hand, and checks the requests and results.
 
 use super::*;
+use crate::CloseCause;
 use crate::consumer::{Generation, MemberId, OffsetAndMetadata};
-use crate::error::CloseCause;
 use TransactionOperation::{Abort, Commit, Init};
 use TransactionRequest::{
     AddOffsetsToTxn, AddPartitionsToTxn, ApiVersions, DescribeTransactions, EndTxn, InitProducerId,

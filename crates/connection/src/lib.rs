@@ -1,9 +1,11 @@
 //! A pipelined TCP connection to a broker or controller: many requests can be in flight at once.
 //!
 //! The caller queues a request and writes it immediately, unless another writer is already draining the queue. One task
-//! reads responses and matches them to callers by correlation id. Reconnects and topology are left to `cluster`, and
-//! retries to the caller. Brokers and controllers use connections directly, for replication, Raft and metadata.
+//! reads responses and matches them to callers by correlation id. Reconnects and topology are left to the crate
+//! `client`, whose fake cluster also tests this crate, and retries to the caller. Brokers and controllers use
+//! connections directly, for replication, Raft and metadata.
 
+mod error;
 mod event;
 mod handshake;
 mod injected;
@@ -12,11 +14,11 @@ mod outgoing;
 mod pending;
 mod sasl;
 
+pub use error::{ClientError, CloseCause};
 pub use event::{RequestEvent, RequestStage};
 pub use options::{BrokerIdentity, ConnectionOptions};
 pub use pending::{PendingResponse, PendingWrite};
 
-use crate::error::{ClientError, CloseCause};
 use bytes::{Bytes, BytesMut};
 use handshake::{PeerVersions, RawConnection};
 use outgoing::{RequestFrame, SendQueue, WriteStep};
@@ -253,6 +255,11 @@ impl Connection {
     /// Returns the end of the throttle time, unless it has passed.
     pub fn throttled_until(&self) -> Option<time::Instant> {
         self.handle.shared.state.lock().throttled_until.filter(|until| *until > time::now())
+    }
+
+    /// Returns the number of requests whose callers still wait for a response.
+    pub fn in_flight_requests(&self) -> usize {
+        self.handle.shared.state.lock().waiting.len()
     }
 
     /// Closes the connection and fails all pending requests. Does nothing if it is already closed.
@@ -515,6 +522,3 @@ async fn read_responses(shared: Arc<Shared>, mut read: ReadHalf, mut buffer: Byt
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

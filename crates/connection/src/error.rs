@@ -1,4 +1,4 @@
-//! Client errors: the error type of all calls in this crate except `produce` and `poll`.
+//! The error type of a connection, and of all calls of the client except `produce` and `poll`.
 
 use protocol::error_code::ErrorCode;
 use std::io;
@@ -151,7 +151,7 @@ impl ClientError {
     }
 
     /// Fails with a response's error code and message, unless the code is `NONE`.
-    pub(crate) fn check(code: i16, message: Option<&str>) -> Result<(), Self> {
+    pub fn check(code: i16, message: Option<&str>) -> Result<(), Self> {
         Self::from_code(code, message.map(str::to_owned)).map_or(Ok(()), Err)
     }
 

@@ -1,12 +1,16 @@
 //! Tests of a connection against brokers with late, invalid or missing responses, over real and simulated sockets.
 
-use super::*;
 use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
 use bytes::BytesMut;
+use connection::{ClientError, CloseCause, Connection, ConnectionOptions};
+use protocol::api;
 use protocol::ids::BrokerId;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{ApiVersionsRequest, MetadataRequest, topic_name};
 use runtime::net::{Listener, Stream};
+use runtime::{task, time};
+use std::future::Future;
+use std::time::Duration;
 
 const BROKER: BrokerId = BrokerId(1);
 
@@ -246,7 +250,7 @@ fn connection_removes_waiter_when_pending_response_is_dropped() {
         cluster.inject(api::METADATA, [RequestFault::Delay(SOON * 2)]);
         let version = connection.version_of::<MetadataRequest>().expect("the API is supported");
         drop(connection.submit(version, &metadata(), Duration::from_secs(5)).expect("open"));
-        assert!(connection.handle.shared.state.lock().waiting.is_empty());
+        assert_eq!(connection.in_flight_requests(), 0);
         wait_until("the broker received the request", || cluster.versions_seen(api::METADATA).len() == 1).await;
         connection.call(&metadata()).await.expect("the broker responds");
     });
