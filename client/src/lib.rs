@@ -27,7 +27,6 @@
 //! layer on `runtime` drives them, so the same client runs over real sockets and in a simulated node.
 
 pub mod admin;
-mod call;
 pub mod cluster;
 #[cfg(test)]
 mod connection_tests;

@@ -4,7 +4,11 @@ use crate::{
     SortedMap,
     iter::{IntoKeys, KeyRange, Keys},
 };
-use std::{borrow::Borrow, fmt, ops::RangeBounds};
+use std::{
+    borrow::Borrow,
+    fmt,
+    ops::{RangeBounds, Sub},
+};
 
 /// A set that iterates in ascending order. Each method behaves like that of `BTreeSet` with the same name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -139,6 +143,14 @@ impl<T> Default for SortedSet<T> {
 impl<T: fmt::Debug> fmt::Debug for SortedSet<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self).finish()
+    }
+}
+
+impl<T: Ord + Clone> Sub for &SortedSet<T> {
+    type Output = SortedSet<T>;
+
+    fn sub(self, other: Self) -> SortedSet<T> {
+        self.difference(other).cloned().collect()
     }
 }
 

@@ -89,7 +89,7 @@ proptest! {
         assert_same!(ours, model, |(a, b)| (Vec::from_iter(a.difference(b)), Vec::from_iter(a.intersection(b))));
         assert_same!(ours, model, |(a, b)| (Vec::from_iter(a.union(b)), Vec::from_iter(a.symmetric_difference(b))));
         assert_same!(ours, model, |(a, b)| (a.is_subset(b), a.is_superset(b), a.is_disjoint(b)));
-        assert_same!(ours, model, |(a, b)| (a, a == b, a.cmp(b), a.partial_cmp(b), Vec::from_iter(a.range(3..9))));
+        assert_same!(ours, model, |(a, b)| (a - b, a == b, a.cmp(b), a.partial_cmp(b), Vec::from_iter(a.range(3..9))));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! `client`, whose fake cluster also tests this crate, and retries to the caller. Brokers and controllers use
 //! connections directly, for replication, Raft and metadata.
 
+mod call;
 mod error;
 mod event;
 mod handshake;
