@@ -79,6 +79,13 @@ impl<T> SortedSet<T> {
         self.map.remove(item).is_some()
     }
 
+    pub fn take<Q: Ord + ?Sized>(&mut self, item: &Q) -> Option<T>
+    where
+        T: Borrow<Q>,
+    {
+        Some(self.map.remove_entry(item)?.0)
+    }
+
     pub fn range<Q: Ord + ?Sized, R: RangeBounds<Q>>(&self, range: R) -> KeyRange<'_, T, ()>
     where
         T: Borrow<Q>,
