@@ -364,16 +364,6 @@ impl SimCluster {
         id >= FIRST_CLIENT
     }
 
-    /// Returns the second node of a fault between two nodes: the one that `target` specifies, or else the node with the
-    /// next id.
-    pub fn peer(&self, target: crate::world::faults::FaultTarget) -> i32 {
-        let next = || {
-            let nodes = self.nodes();
-            nodes.iter().copied().find(|id| *id > target.node).unwrap_or(nodes[0])
-        };
-        target.other.filter(|peer| *peer != target.node).unwrap_or_else(next)
-    }
-
     /// Allocates the id of the next fault.
     pub fn next_fault_id(&mut self) -> u32 {
         self.faults_started += 1;

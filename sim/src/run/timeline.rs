@@ -7,7 +7,7 @@ use crate::{
     workloads,
     world::{
         SimCluster,
-        faults::{self, EndResult, Fault, FaultTarget, rolling_restart, service::ServiceFault},
+        faults::{self, EndResult, Fault, FaultTarget, rolling_restart},
     },
 };
 use client::PartitionName;
@@ -35,7 +35,7 @@ struct ActiveFault {
     ends_at: Option<u64>,
     /// A condition that ends the fault early.
     until: Option<StepCondition>,
-    fault: Box<dyn Fault>,
+    fault: Fault,
 }
 
 /// An admin operation that has been sent.
@@ -195,8 +195,9 @@ impl Runner {
             return if nodes.is_empty() { Err("none of its nodes is down".into()) } else { Ok(()) };
         }
         if self.scenario.strikes_service(step) {
-            let (name, fault) = (step.fault_spec().expect("the step has a fault").name, ServiceFault::new(number));
-            return Ok(self.activate((number, step), name, Box::new(fault))?);
+            let fault = faults::service::begin(&self.cluster, number)?;
+            self.activate((number, step), step.fault_spec().expect("the step has a fault").name, fault);
+            return Ok(());
         }
         let mut nodes = self.targets(step)?;
         let is_scripted = self.scenario.generated.is_none();
@@ -210,10 +211,11 @@ impl Runner {
             let (node, amount) = (nodes.remove(0), step.amount().unwrap_or_default());
             // Two sets may overlap, as in `node = 1, other = "all"`.
             for other in others.iter().copied().filter(|other| others.len() == 1 || *other != Some(node)) {
-                let target = FaultTarget { node, other, amount, clients: step.clients, api: step.api_key() };
+                let (clients, api) = (step.clients, step.api_key());
+                let target = FaultTarget { node, remaining_nodes: &mut nodes, other, amount, clients, api };
                 let began = match is_scripted && other == Some(node) {
                     true => Err("'node' and 'other' select the same node"),
-                    false => self.begin_fault((number, step), target, &mut nodes),
+                    false => self.begin_fault((number, step), target),
                 };
                 let is_of_client = step.fault_spec().is_some_and(|spec| spec.target == TargetKind::Client);
                 let name = match self.cluster.is_client(node) {
@@ -249,27 +251,22 @@ impl Runner {
     fn begin_fault(
         &mut self,
         (number, step): (usize, &TimelineStep),
-        target: FaultTarget,
-        other_nodes: &mut Vec<i32>,
+        target: FaultTarget<'_>,
     ) -> Result<(), &'static str> {
         let kind = step.fault.as_deref().and_then(faults::find).expect("the scenario was validated");
-        let mut fault = (kind.create)(target);
-        fault.take_other_nodes(other_nodes);
-        self.activate((number, step), kind.name, fault)
+        let fault = (kind.begin)(&mut self.cluster, target)?;
+        self.activate((number, step), kind.name, fault);
+        Ok(())
     }
 
-    fn activate(
-        &mut self,
-        (number, step): (usize, &TimelineStep),
-        kind: &'static str,
-        mut fault: Box<dyn Fault>,
-    ) -> Result<(), &'static str> {
-        let what = fault.begin(&mut self.cluster)?;
+    /// Reports a fault that has begun, and schedules its end.
+    fn activate(&mut self, (number, step): (usize, &TimelineStep), kind: &'static str, fault: Fault) {
+        let what = fault.description.clone();
         if let Some(service) = &self.cluster.external {
             let role = step.node.as_ref().filter(|node| node.contains(' ') && !what.contains(*node));
             service.note_fault(&role.map_or(what.clone(), |role| format!("{what} ({role})")));
         }
-        let (id, impairs) = (self.cluster.next_fault_id(), fault.impairs(&self.cluster));
+        let (id, impairs) = (self.cluster.next_fault_id(), fault.impairs.clone());
         observe::emit(|| ClusterEvent::FaultBegan { id, kind, what, impairs });
         // A rolling restart does its work in `Fault::end`. A service's timeline must not wait for a fault without end.
         let is_brief = kind == rolling_restart::KIND.name
@@ -283,7 +280,6 @@ impl Runner {
             holds(condition, &self.cluster);
         }
         self.steps.active.push(ActiveFault { step: number, id, kind, ends_at, until, fault });
-        Ok(())
     }
 
     fn end_due_faults(&mut self, now: u64) {

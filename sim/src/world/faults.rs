@@ -53,10 +53,12 @@ mod slow_link;
 mod sync_fails;
 
 /// The target and the parameters of a fault.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FaultTarget {
+#[derive(Debug)]
+pub struct FaultTarget<'a> {
     /// The id of the target node.
     pub node: i32,
+    /// The step's other nodes. Each one that the fault does not take gets its own fault.
+    pub remaining_nodes: &'a mut Vec<i32>,
     /// The peer, for a fault between two nodes. If such a fault has none, it uses the next node.
     pub other: Option<i32>,
     /// The value of the fault's parameter, in the unit that [`scenario::fault::Parameter`] states.
@@ -67,7 +69,21 @@ pub struct FaultTarget {
     pub api: Option<ApiKey>,
 }
 
-impl FaultTarget {
+impl FaultTarget<'_> {
+    /// Takes all nodes of the step, for a fault that affects them together.
+    fn take_nodes(&mut self) -> Vec<i32> {
+        [self.node].into_iter().chain(self.remaining_nodes.drain(..)).collect()
+    }
+
+    /// Returns the second node of a fault between two nodes: `other`, or else the node with the next id.
+    fn peer(&self, cluster: &SimCluster) -> i32 {
+        let next = || {
+            let nodes = cluster.nodes();
+            nodes.iter().copied().find(|id| *id > self.node).unwrap_or(nodes[0])
+        };
+        self.other.filter(|peer| *peer != self.node).unwrap_or_else(next)
+    }
+
     /// Returns the value of a parameter that cannot be negative.
     fn magnitude(&self) -> u64 {
         self.amount.unsigned_abs()
@@ -79,9 +95,8 @@ impl FaultTarget {
     }
 }
 
-/// The result of [`Fault::begin`]: the fault's description for the trace, or the reason that it was skipped (for
-/// example, the node was already down).
-pub type BeginResult = Result<String, &'static str>;
+/// The fault that has begun, or the reason that it was skipped (for example, the node was already down).
+pub type BeginResult = Result<Fault, &'static str>;
 
 /// The result of [`Fault::end`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,24 +109,60 @@ pub enum EndResult {
     Incomplete(&'static str),
 }
 
-/// One instance of a fault, with its state.
-pub trait Fault {
-    /// Takes the step's other nodes, if the fault affects them together. Each one that is left gets its own fault.
-    fn take_other_nodes(&mut self, _nodes: &mut Vec<i32>) {}
-    /// Injects the fault.
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult;
-    /// Heals the fault, or takes the next step towards healing it.
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult;
-    /// Returns the nodes or the link that liveness checks take as unavailable while the fault lasts.
-    fn impairs(&self, cluster: &SimCluster) -> Impairment;
+/// A fault that has begun.
+pub struct Fault {
+    /// The fault and its target, for the trace.
+    pub description: String,
+    /// The nodes or the link that liveness checks take as unavailable while the fault lasts.
+    pub impairs: Impairment,
+    end: Box<dyn FnMut(&mut SimCluster) -> EndResult>,
 }
 
-/// A kind of fault: its name, its constructor, and its limits in generated scenarios.
+impl Fault {
+    /// Creates a fault that leaves nothing to heal.
+    fn new(impairs: Impairment, description: String) -> Self {
+        Self { description, impairs, end: Box::new(|_| EndResult::Done) }
+    }
+
+    fn on_node(node: i32, description: String) -> Self {
+        Self::new(Impairment::Nodes(vec![node]), description)
+    }
+
+    fn on_link(node: i32, peer: i32, description: String) -> Self {
+        Self::new(Impairment::Link(node, peer), description)
+    }
+
+    /// Makes the fault end in steps: `step` is called on each tick until it no longer returns [`EndResult::Pending`].
+    fn ended_by(self, step: impl FnMut(&mut SimCluster) -> EndResult + 'static) -> Self {
+        Self { end: Box::new(step), ..self }
+    }
+
+    /// Makes the fault end at once, with a call of `heal`.
+    fn healed_by(self, heal: impl Fn(&mut SimCluster) + 'static) -> Self {
+        self.ended_by(move |cluster| {
+            heal(cluster);
+            EndResult::Done
+        })
+    }
+
+    /// Blocks links, each from its first host to its second, until the fault ends.
+    fn blocking(self, cluster: &mut SimCluster, links: Vec<(i32, i32)>) -> Self {
+        links.iter().for_each(|(from, to)| cluster.block(*from, *to));
+        self.healed_by(move |cluster| links.iter().for_each(|(from, to)| cluster.unblock(*from, *to)))
+    }
+
+    /// Heals the fault, or takes the next step towards healing it.
+    pub fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+        (self.end)(cluster)
+    }
+}
+
+/// A kind of fault: its name, how it begins, and its limits in generated scenarios.
 pub struct FaultKind {
     /// The name used in scenario files.
     pub name: &'static str,
-    /// Creates an instance for a target.
-    pub create: fn(FaultTarget) -> Box<dyn Fault>,
+    /// Injects the fault.
+    pub begin: fn(&mut SimCluster, FaultTarget<'_>) -> BeginResult,
     /// The least and the greatest magnitude of the parameter that the swarm draws, if the fault has one.
     pub strength: Option<(u64, u64)>,
     /// The maximum duration that the swarm draws, in milliseconds.

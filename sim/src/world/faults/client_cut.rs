@@ -1,34 +1,12 @@
 //! Network partition between all clients and one node. Traffic between nodes is unaffected.
 
-use super::{BeginResult, EndResult, Fault, FaultKind};
-use crate::{event::Impairment, world::SimCluster};
+use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use crate::world::SimCluster;
 
 /// The `client-cut` fault, which blocks both directions.
-pub const KIND: FaultKind = FaultKind {
-    name: "client-cut",
-    create: |target| Box::new(ClientCut { node: target.node, cuts: Vec::new() }),
-    strength: None,
-    max_duration_ms: 10_000,
-};
+pub const KIND: FaultKind = FaultKind { name: "client-cut", begin, strength: None, max_duration_ms: 10_000 };
 
-struct ClientCut {
-    node: i32,
-    cuts: Vec<(i32, i32)>,
-}
-
-impl Fault for ClientCut {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        self.cuts = cluster.clients().flat_map(|client| [(client, self.node), (self.node, client)]).collect();
-        self.cuts.iter().for_each(|(from, to)| cluster.block(*from, *to));
-        Ok(format!("cut {} from all clients", self.node))
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        self.cuts.drain(..).for_each(|(from, to)| cluster.unblock(from, to));
-        EndResult::Done
-    }
-
-    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
-        Impairment::Nodes(vec![self.node])
-    }
+fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
+    let cuts = cluster.clients().flat_map(|client| [(client, node), (node, client)]).collect();
+    Ok(Fault::on_node(node, format!("cut {node} from all clients")).blocking(cluster, cuts))
 }

@@ -2,38 +2,19 @@
 //!
 //! The wall clock jumps by 12 ms for each ppm of drift.
 
-use super::{BeginResult, EndResult, Fault, FaultKind};
+use super::{BeginResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
 /// The wall clock offset per ppm of drift, in milliseconds: ten minutes at 5 % drift.
 const WALL_MS: i64 = 12;
 
 /// The `clock-skew` fault, with a default drift of 2 %.
-pub const KIND: FaultKind = FaultKind {
-    name: "clock-skew",
-    create: |target| Box::new(ClockSkew { node: target.node, ppm: target.amount }),
-    strength: Some((500, 50_000)),
-    max_duration_ms: 25_000,
-};
+pub const KIND: FaultKind =
+    FaultKind { name: "clock-skew", begin, strength: Some((500, 50_000)), max_duration_ms: 25_000 };
 
-struct ClockSkew {
-    node: i32,
-    ppm: i64,
-}
-
-impl Fault for ClockSkew {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let rate = self.ppm;
-        cluster.skew(self.node, (rate * WALL_MS, rate));
-        Ok(format!("clocks of {} off by {rate} ppm", self.node))
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.unskew(self.node, (self.ppm * WALL_MS, self.ppm));
-        EndResult::Done
-    }
-
-    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
-        Impairment::Nodes(Vec::new())
-    }
+fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
+    let (node, ppm) = (target.node, target.amount);
+    cluster.skew(node, (ppm * WALL_MS, ppm));
+    let fault = Fault::new(Impairment::Nodes(Vec::new()), format!("clocks of {node} off by {ppm} ppm"));
+    Ok(fault.healed_by(move |cluster| cluster.unskew(node, (ppm * WALL_MS, ppm))))
 }

@@ -1,56 +1,36 @@
 //! Intermittent I/O errors: some reads and writes on a node's disks fail, and some writes are partial. No stored data
 //! is lost.
 
-use super::{BeginResult, EndResult, Fault, FaultKind};
-use crate::{
-    event::Impairment,
-    world::{DiskSelector, SimCluster},
-};
+use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use crate::world::{DiskSelector, SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
 /// The `disk-error` fault, which affects the data disks.
-pub const KIND: FaultKind = FaultKind {
-    name: "disk-error",
-    create: |target| {
-        let rate = target.magnitude();
-        Box::new(DiskErrors {
-            node: target.node,
-            selector: DiskSelector::Data,
-            faults: DiskFaults { read_error: rate, append_error: rate, short_write: rate, ..DiskFaults::default() },
-            loses_unsynced: false,
-            description: format!("{rate} of 1000 reads and writes of {} fail", target.node),
-        })
-    },
-    strength: Some((1, 100)),
-    max_duration_ms: 8000,
-};
+pub const KIND: FaultKind = FaultKind { name: "disk-error", begin, strength: Some((1, 100)), max_duration_ms: 8000 };
 
-/// Makes operations on the selected disks of a node fail until the fault ends.
-pub(super) struct DiskErrors {
-    pub node: i32,
-    pub selector: DiskSelector,
-    pub faults: DiskFaults,
-    /// Whether the node loses its unsynced data once an operation has failed.
-    pub loses_unsynced: bool,
-    /// The fault's description for the trace.
-    pub description: String,
+fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
+    let (node, rate) = (target.node, target.magnitude());
+    let faults = DiskFaults { read_error: rate, append_error: rate, short_write: rate, ..DiskFaults::default() };
+    fail_operations(
+        cluster,
+        node,
+        DiskSelector::Data,
+        faults,
+        format!("{rate} of 1000 reads and writes of {node} fail"),
+    )
 }
 
-impl Fault for DiskErrors {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        if self.selector == DiskSelector::LastDirectory && cluster.log_directories(self.node) < 2 {
-            return Err("the node has fewer than two log directories");
-        }
-        cluster.start_disk_errors(self.node, self.selector, self.faults, self.loses_unsynced)?;
-        Ok(self.description.clone())
+/// Makes operations on the selected disks of a node fail until the fault ends. The node keeps its unsynced data.
+pub(super) fn fail_operations(
+    cluster: &mut SimCluster,
+    node: i32,
+    selector: DiskSelector,
+    faults: DiskFaults,
+    description: String,
+) -> BeginResult {
+    if selector == DiskSelector::LastDirectory && cluster.log_directories(node) < 2 {
+        return Err("the node has fewer than two log directories");
     }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.stop_disk_errors(self.node, self.faults);
-        EndResult::Done
-    }
-
-    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
-        Impairment::Nodes(vec![self.node])
-    }
+    cluster.start_disk_errors(node, selector, faults, false)?;
+    Ok(Fault::on_node(node, description).healed_by(move |cluster| cluster.stop_disk_errors(node, faults)))
 }

@@ -1,15 +1,15 @@
 //! Hung disks: operations neither complete nor fail. A hang that outlasts `gregor.log.dir.io.timeout.ms` fails the
 //! directory, and the node is restarted when the fault ends. No stored data is lost.
 
-use super::{Fault, FaultKind, disk_error::DiskErrors};
-use crate::world::DiskSelector;
+use super::{BeginResult, FaultKind, FaultTarget, disk_error::fail_operations};
+use crate::world::{DiskSelector, SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
 /// The `directory-hang` fault, which affects the broker's last log directory.
 pub const DIRECTORY: FaultKind = FaultKind {
     name: "directory-hang",
-    create: |target| {
-        hang(target.node, DiskSelector::LastDirectory, format!("a log directory of {} hangs", target.node))
+    begin: |cluster, FaultTarget { node, .. }| {
+        hang(cluster, node, DiskSelector::LastDirectory, format!("a log directory of {node} hangs"))
     },
     strength: None,
     max_duration_ms: 20_000,
@@ -18,12 +18,13 @@ pub const DIRECTORY: FaultKind = FaultKind {
 /// The `disk-hang` fault, which affects the metadata disk too.
 pub const DISKS: FaultKind = FaultKind {
     name: "disk-hang",
-    create: |target| hang(target.node, DiskSelector::All, format!("the disks of {} hang", target.node)),
+    begin: |cluster, FaultTarget { node, .. }| {
+        hang(cluster, node, DiskSelector::All, format!("the disks of {node} hang"))
+    },
     strength: None,
     max_duration_ms: 20_000,
 };
 
-fn hang(node: i32, selector: DiskSelector, description: String) -> Box<dyn Fault> {
-    let faults = DiskFaults { hung: true, ..DiskFaults::default() };
-    Box::new(DiskErrors { node, selector, faults, loses_unsynced: false, description })
+fn hang(cluster: &mut SimCluster, node: i32, selector: DiskSelector, description: String) -> BeginResult {
+    fail_operations(cluster, node, selector, DiskFaults { hung: true, ..DiskFaults::default() }, description)
 }

@@ -1,22 +1,14 @@
 //! Disk failure: all I/O on a broker's data disk fails, as if it had been unplugged. Its data is intact when it
 //! returns.
 
-use super::{FaultKind, disk_error::DiskErrors};
-use crate::world::DiskSelector;
+use super::{BeginResult, FaultKind, FaultTarget, disk_error::fail_operations};
+use crate::world::{DiskSelector, SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
 /// The `disk-offline` fault, which affects the data disks.
-pub const KIND: FaultKind = FaultKind {
-    name: "disk-offline",
-    create: |target| {
-        Box::new(DiskErrors {
-            node: target.node,
-            selector: DiskSelector::Data,
-            faults: DiskFaults { offline: true, ..DiskFaults::default() },
-            loses_unsynced: false,
-            description: format!("the data disk of {} is offline", target.node),
-        })
-    },
-    strength: None,
-    max_duration_ms: 8_000,
-};
+pub const KIND: FaultKind = FaultKind { name: "disk-offline", begin, strength: None, max_duration_ms: 8_000 };
+
+fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
+    let faults = DiskFaults { offline: true, ..DiskFaults::default() };
+    fail_operations(cluster, node, DiskSelector::Data, faults, format!("the data disk of {node} is offline"))
+}

@@ -1,51 +1,29 @@
 //! Flapping link: the link between two nodes repeatedly goes down and comes back up.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
-use crate::{event::Impairment, world::SimCluster};
+use crate::world::SimCluster;
 
 /// The number of state changes after the link first goes down.
 const TOGGLES: u32 = 15;
 
-/// The `flapping-link` fault. Each call to `end` toggles the link until no changes are left.
-pub const KIND: FaultKind = FaultKind {
-    name: "flapping-link",
-    create: |target| Box::new(FlappingLink { target, is_cut: false, toggles_left: TOGGLES }),
-    strength: None,
-    max_duration_ms: 2_000,
-};
+/// The `flapping-link` fault. Each call to [`Fault::end`] toggles the link until no changes are left.
+pub const KIND: FaultKind = FaultKind { name: "flapping-link", begin, strength: None, max_duration_ms: 2_000 };
 
-struct FlappingLink {
-    target: FaultTarget,
-    is_cut: bool,
-    toggles_left: u32,
-}
-
-impl FlappingLink {
-    fn toggle(&mut self, cluster: &mut SimCluster) {
-        let (a, b) = (self.target.node, cluster.peer(self.target));
-        for (from, to) in [(a, b), (b, a)] {
-            if self.is_cut { cluster.unblock(from, to) } else { cluster.block(from, to) }
+fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
+    let (node, peer) = (target.node, target.peer(cluster));
+    let toggle = move |cluster: &mut SimCluster, is_cut: &mut bool| {
+        for (from, to) in [(node, peer), (peer, node)] {
+            if *is_cut { cluster.unblock(from, to) } else { cluster.block(from, to) }
         }
-        self.is_cut = !self.is_cut;
-    }
-}
-
-impl Fault for FlappingLink {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        self.target.other = Some(cluster.peer(self.target));
-        self.toggle(cluster);
-        Ok(format!("the link between {} and {} flaps", self.target.node, cluster.peer(self.target)))
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        if self.toggles_left > 0 {
-            self.toggles_left -= 1;
-            self.toggle(cluster);
+        *is_cut = !*is_cut;
+    };
+    let (mut is_cut, mut toggles_left) = (false, TOGGLES);
+    toggle(cluster, &mut is_cut);
+    Ok(Fault::on_link(node, peer, format!("the link between {node} and {peer} flaps")).ended_by(move |cluster| {
+        if toggles_left > 0 {
+            toggles_left -= 1;
+            toggle(cluster, &mut is_cut);
         }
-        if self.toggles_left > 0 || self.is_cut { EndResult::Pending } else { EndResult::Done }
-    }
-
-    fn impairs(&self, cluster: &SimCluster) -> Impairment {
-        Impairment::Link(self.target.node, cluster.peer(self.target))
-    }
+        if toggles_left > 0 || is_cut { EndResult::Pending } else { EndResult::Done }
+    }))
 }

@@ -6,12 +6,9 @@
 //! connection: the sender sees the connection close and retries, and the original arrives afterwards (KAFKA-17754).
 //! It also arrives if its sender has crashed meanwhile.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
-use crate::world::Strength;
-use crate::{
-    event::{FIRST_CLIENT, Impairment},
-    world::SimCluster,
-};
+use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use crate::event::FIRST_CLIENT;
+use crate::world::{SimCluster, Strength};
 use protocol::api::{self, ApiKey};
 use runtime::hold::HoldPoint;
 
@@ -21,7 +18,7 @@ pub const APIS: [&str; 4] = ["AlterPartition", "Fetch", "BrokerHeartbeat", "Meta
 /// The `hold-requests` fault, which delays outgoing requests.
 pub const REQUESTS: FaultKind = FaultKind {
     name: "hold-requests",
-    create: |target| Box::new(Hold { target, at: HoldPoint::Outbound }),
+    begin: |cluster, target| begin(cluster, target, HoldPoint::Outbound),
     strength: Some((50, 3_000)),
     max_duration_ms: 10_000,
 };
@@ -29,7 +26,7 @@ pub const REQUESTS: FaultKind = FaultKind {
 /// The `hold-answers` fault, which delays incoming responses.
 pub const RESPONSES: FaultKind = FaultKind {
     name: "hold-answers",
-    create: |target| Box::new(Hold { target, at: HoldPoint::Inbound }),
+    begin: |cluster, target| begin(cluster, target, HoldPoint::Inbound),
     strength: Some((50, 3_000)),
     max_duration_ms: 10_000,
 };
@@ -37,7 +34,7 @@ pub const RESPONSES: FaultKind = FaultKind {
 /// The `late-requests` fault, which delivers requests after their connection was closed.
 pub const LATE: FaultKind = FaultKind {
     name: "late-requests",
-    create: |target| Box::new(Hold { target, at: HoldPoint::Abandoned }),
+    begin: |cluster, target| begin(cluster, target, HoldPoint::Abandoned),
     strength: Some((100, 8_000)),
     max_duration_ms: 20_000,
 };
@@ -46,39 +43,19 @@ fn name(key: ApiKey) -> &'static str {
     api::find(key).map_or("unknown", |api| api.name)
 }
 
-struct Hold {
-    target: FaultTarget,
-    at: HoldPoint,
-}
-
-impl Hold {
-    fn api(&self) -> ApiKey {
-        self.target.api.expect("scenario validation requires an API for this fault")
-    }
-}
-
-impl Fault for Hold {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let (api, delay_ms) = (self.api(), self.target.magnitude());
-        cluster.hold(self.target.node, self.at, api, Strength::Add(delay_ms));
-        let direction = match self.at {
-            HoldPoint::Outbound => "requests",
-            HoldPoint::Inbound => "answers",
-            HoldPoint::Abandoned => "requests on closed connections",
-        };
-        let node = match self.target.client(cluster) {
-            Some(client) => format!("client {}", client - FIRST_CLIENT),
-            None => self.target.node.to_string(),
-        };
-        Ok(format!("hold {} {direction} of {node} for {delay_ms} ms", name(api)))
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.hold(self.target.node, self.at, self.api(), Strength::Remove(self.target.magnitude()));
-        EndResult::Done
-    }
-
-    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
-        Impairment::Nodes(vec![self.target.node])
-    }
+fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>, at: HoldPoint) -> BeginResult {
+    let (node, delay_ms) = (target.node, target.magnitude());
+    let api = target.api.expect("scenario validation requires an API for this fault");
+    cluster.hold(node, at, api, Strength::Add(delay_ms));
+    let direction = match at {
+        HoldPoint::Outbound => "requests",
+        HoldPoint::Inbound => "answers",
+        HoldPoint::Abandoned => "requests on closed connections",
+    };
+    let host = match target.client(cluster) {
+        Some(client) => format!("client {}", client - FIRST_CLIENT),
+        None => node.to_string(),
+    };
+    let fault = Fault::on_node(node, format!("hold {} {direction} of {host} for {delay_ms} ms", name(api)));
+    Ok(fault.healed_by(move |cluster| cluster.hold(node, at, api, Strength::Remove(delay_ms))))
 }

@@ -1,39 +1,19 @@
 //! Packet loss between two nodes. Retransmission delays the data, and a connection that loses too many packets is
 //! reset.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
-use crate::world::Strength;
-use crate::{event::Impairment, world::SimCluster};
+use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use crate::world::{SimCluster, Strength};
 
 /// The `loss` fault, which affects both directions.
-pub const KIND: FaultKind = FaultKind {
-    name: "loss",
-    create: |target| Box::new(Loss { target }),
-    strength: Some((1, 40)),
-    max_duration_ms: 15_000,
-};
+pub const KIND: FaultKind = FaultKind { name: "loss", begin, strength: Some((1, 40)), max_duration_ms: 15_000 };
 
-struct Loss {
-    target: FaultTarget,
-}
-
-impl Fault for Loss {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let (other, percent) = (cluster.peer(self.target), self.target.magnitude());
-        self.target.other = Some(other);
-        cluster.drop_packets(self.target.node, other, Strength::Add(percent));
-        cluster.drop_packets(other, self.target.node, Strength::Add(percent));
-        Ok(format!("{percent} % loss between {} and {other}", self.target.node))
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        let other = cluster.peer(self.target);
-        cluster.drop_packets(self.target.node, other, Strength::Remove(self.target.magnitude()));
-        cluster.drop_packets(other, self.target.node, Strength::Remove(self.target.magnitude()));
-        EndResult::Done
-    }
-
-    fn impairs(&self, cluster: &SimCluster) -> Impairment {
-        Impairment::Link(self.target.node, cluster.peer(self.target))
-    }
+fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
+    let (node, peer, percent) = (target.node, target.peer(cluster), target.magnitude());
+    let change = move |cluster: &mut SimCluster, strength: fn(u64) -> Strength| {
+        cluster.drop_packets(node, peer, strength(percent));
+        cluster.drop_packets(peer, node, strength(percent));
+    };
+    change(cluster, Strength::Add);
+    let fault = Fault::on_link(node, peer, format!("{percent} % loss between {node} and {peer}"));
+    Ok(fault.healed_by(move |cluster| change(cluster, Strength::Remove)))
 }

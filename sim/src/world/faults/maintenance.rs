@@ -3,14 +3,14 @@
 //! For the durability guarantee, data that is removed with a disk counts as lost (KIP-966), even after a clean
 //! shutdown.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
-use crate::{event::Impairment, world::SimCluster};
+use super::{BeginResult, EndResult, Fault, FaultKind};
+use crate::world::SimCluster;
 use runtime::simulation::disk::SimDisk;
 
 /// Replaces the data disks with empty ones.
 pub const REPLACE_DISK: FaultKind = FaultKind {
     name: "stop-and-replace-disk",
-    create: |target| Box::new(Maintenance::new(target, SimCluster::replace_disks)),
+    begin: |cluster, target| Maintenance::new(target.node, SimCluster::replace_disks).begin(cluster),
     strength: None,
     max_duration_ms: 6_000,
 };
@@ -18,7 +18,7 @@ pub const REPLACE_DISK: FaultKind = FaultKind {
 /// Removes one log directory from the configuration.
 pub const REMOVE_DIRECTORY: FaultKind = FaultKind {
     name: "stop-and-remove-directory",
-    create: |target| Box::new(Maintenance::new(target, SimCluster::remove_directory)),
+    begin: |cluster, target| Maintenance::new(target.node, SimCluster::remove_directory).begin(cluster),
     strength: None,
     max_duration_ms: 6_000,
 };
@@ -26,8 +26,9 @@ pub const REMOVE_DIRECTORY: FaultKind = FaultKind {
 /// Backs up the data disks when the fault begins, and restores them when it ends.
 pub const RESTORE_DISK: FaultKind = FaultKind {
     name: "restore-disk",
-    create: |target| {
-        Box::new(Maintenance { backup: Backup::Partitions, ..Maintenance::new(target, SimCluster::restore_disks) })
+    begin: |cluster, target| {
+        Maintenance { backup: Backup::Partitions, ..Maintenance::new(target.node, SimCluster::restore_disks) }
+            .begin(cluster)
     },
     strength: None,
     max_duration_ms: 10_000,
@@ -36,7 +37,9 @@ pub const RESTORE_DISK: FaultKind = FaultKind {
 /// Replaces a controller's metadata disk with an empty one.
 pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
     name: "replace-metadata-disk",
-    create: |target| Box::new(Maintenance::new(target, |cluster, id| cluster.lose_metadata(id, None))),
+    begin: |cluster, target| {
+        Maintenance::new(target.node, |cluster, id| cluster.lose_metadata(id, None)).begin(cluster)
+    },
     strength: None,
     max_duration_ms: 6_000,
 };
@@ -44,8 +47,8 @@ pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
 /// Backs up a controller's metadata disk when the fault begins, and restores it when it ends.
 pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
     name: "restore-metadata-disk",
-    create: |target| {
-        Box::new(Maintenance { backup: Backup::Metadata(None), ..Maintenance::new(target, |_, _| Ok(())) })
+    begin: |cluster, target| {
+        Maintenance { backup: Backup::Metadata(None), ..Maintenance::new(target.node, |_, _| Ok(())) }.begin(cluster)
     },
     strength: None,
     max_duration_ms: 10_000,
@@ -54,11 +57,12 @@ pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
 /// Upgrades a node to the newest build.
 pub const UPGRADE: FaultKind = FaultKind {
     name: "upgrade",
-    create: |target| {
-        Box::new(Maintenance::new(target, |cluster, id| {
+    begin: |cluster, target| {
+        Maintenance::new(target.node, |cluster, id| {
             cluster.upgrade(id);
             Ok(())
-        }))
+        })
+        .begin(cluster)
     },
     strength: None,
     max_duration_ms: 2_000,
@@ -67,12 +71,13 @@ pub const UPGRADE: FaultKind = FaultKind {
 /// Stops the node, or kills it if `pick` is odd, and flips bits in the files that `pick` selects.
 pub const CORRUPT_FILES: FaultKind = FaultKind {
     name: "corrupt-files",
-    create: |target| {
+    begin: |cluster, target| {
+        let pick = target.magnitude();
         let corrupt = move |cluster: &mut SimCluster, id| {
-            cluster.corrupt_files(id, target.magnitude());
+            cluster.corrupt_files(id, pick);
             Ok(())
         };
-        Box::new(Maintenance { is_killed: target.magnitude() % 2 == 1, ..Maintenance::new(target, corrupt) })
+        Maintenance { is_killed: pick % 2 == 1, ..Maintenance::new(target.node, corrupt) }.begin(cluster)
     },
     strength: Some((1, 1 << 40)),
     max_duration_ms: 3_000,
@@ -102,9 +107,9 @@ struct Maintenance {
 }
 
 impl Maintenance {
-    fn new(target: FaultTarget, work: impl Fn(&mut SimCluster, i32) -> Result<(), &'static str> + 'static) -> Self {
+    fn new(node: i32, work: impl Fn(&mut SimCluster, i32) -> Result<(), &'static str> + 'static) -> Self {
         Self {
-            node: target.node,
+            node,
             work: Box::new(work),
             is_killed: false,
             backup: Backup::None,
@@ -130,16 +135,14 @@ impl Maintenance {
             }
         }
     }
-}
 
-impl Fault for Maintenance {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
+    fn begin(mut self, cluster: &mut SimCluster) -> BeginResult {
         self.copy(cluster)?;
-        if self.is_stopped {
-            Ok(format!("stop {} for work on its disks", self.node))
-        } else {
-            Ok(format!("back up {}, to restore it later", self.node))
-        }
+        let description = match self.is_stopped {
+            true => format!("stop {} for work on its disks", self.node),
+            false => format!("back up {}, to restore it later", self.node),
+        };
+        Ok(Fault::on_node(self.node, description).ended_by(move |cluster| self.end(cluster)))
     }
 
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
@@ -167,9 +170,5 @@ impl Fault for Maintenance {
         };
         cluster.start(self.node);
         worked.map_or_else(EndResult::Incomplete, |()| EndResult::Done)
-    }
-
-    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
-        Impairment::Nodes(vec![self.node])
     }
 }

@@ -1,35 +1,20 @@
 //! Controller quorum maintenance: an operator removes a voter while the cluster runs, or stops all controllers and
 //! restarts them with a different voter set or from a backup.
 
-use super::{BeginResult, EndResult, Fault, FaultKind};
-use crate::{
-    event::Impairment,
-    world::{QuorumBackup, SimCluster},
-};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
+use crate::{event::Impairment, world::SimCluster};
 
 /// Changes `controller.quorum.voters` on all nodes.
-pub const VOTERS_CHANGED: FaultKind = FaultKind {
-    name: "voters-changed",
-    create: |target| Box::new(VotersChanged { node: target.node, ticks_left: SHUTDOWN_TICKS }),
-    strength: None,
-    max_duration_ms: 4_000,
-};
+pub const VOTERS_CHANGED: FaultKind =
+    FaultKind { name: "voters-changed", begin: change_voters, strength: None, max_duration_ms: 4_000 };
 
 /// Removes a voter from a dynamic quorum, and adds it back at the end.
-pub const REMOVE_VOTER: FaultKind = FaultKind {
-    name: "remove-voter",
-    create: |target| Box::new(RemoveVoter(target.node)),
-    strength: None,
-    max_duration_ms: 8_000,
-};
+pub const REMOVE_VOTER: FaultKind =
+    FaultKind { name: "remove-voter", begin: remove_voter, strength: None, max_duration_ms: 8_000 };
 
 /// Restores all controllers from a backup, which loses the metadata that was committed while the fault lasted.
-pub const RESTORE: FaultKind = FaultKind {
-    name: "restore-quorum",
-    create: |_| Box::new(Restore { backup: None, ticks_left: SHUTDOWN_TICKS }),
-    strength: None,
-    max_duration_ms: 12_000,
-};
+pub const RESTORE: FaultKind =
+    FaultKind { name: "restore-quorum", begin: restore, strength: None, max_duration_ms: 12_000 };
 
 /// How long to wait for a clean shutdown before killing the nodes (if the fault budget allows), in ticks of 50 ms.
 const SHUTDOWN_TICKS: u32 = 200;
@@ -54,82 +39,47 @@ fn bring_down(cluster: &mut SimCluster, nodes: &[i32], ticks_left: &mut u32) -> 
     stopping.is_empty()
 }
 
-struct VotersChanged {
-    node: i32,
-    ticks_left: u32,
-}
-
-impl Fault for VotersChanged {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        if !cluster.may_change_voter(self.node) {
-            return Err(
-                "the quorum is dynamic, the node is not a controller or is the only one, or a voter is catching up",
-            );
-        }
-        for id in cluster.nodes() {
-            cluster.stop(id);
-        }
-        Ok(format!("stop all, to change whether {} votes", self.node))
+fn change_voters(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
+    if !cluster.may_change_voter(node) {
+        return Err(
+            "the quorum is dynamic, the node is not a controller or is the only one, or a voter is catching up",
+        );
     }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+    for id in cluster.nodes() {
+        cluster.stop(id);
+    }
+    let mut ticks_left = SHUTDOWN_TICKS;
+    let fault = Fault::new(Impairment::Nodes(cluster.nodes()), format!("stop all, to change whether {node} votes"));
+    Ok(fault.ended_by(move |cluster| {
         let nodes = cluster.nodes();
-        if !bring_down(cluster, &nodes, &mut self.ticks_left) {
+        if !bring_down(cluster, &nodes, &mut ticks_left) {
             return EndResult::Pending;
         }
-        let may_change = cluster.may_change_voter(self.node);
+        let may_change = cluster.may_change_voter(node);
         if may_change {
-            cluster.change_voter(self.node);
+            cluster.change_voter(node);
         }
         nodes.into_iter().for_each(|id| cluster.start(id));
         if may_change { EndResult::Done } else { EndResult::Incomplete("a voter is catching up") }
-    }
-
-    fn impairs(&self, cluster: &SimCluster) -> Impairment {
-        Impairment::Nodes(cluster.nodes())
-    }
+    }))
 }
 
-struct RemoveVoter(i32);
-
-impl Fault for RemoveVoter {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        cluster.remove_voter(self.0)?;
-        Ok(format!("remove voter {}", self.0))
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.want_vote(self.0, true);
-        EndResult::Done
-    }
-
-    fn impairs(&self, _: &SimCluster) -> Impairment {
-        Impairment::Nodes(vec![self.0])
-    }
+fn remove_voter(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
+    cluster.remove_voter(node)?;
+    let fault = Fault::on_node(node, format!("remove voter {node}"));
+    Ok(fault.healed_by(move |cluster| cluster.want_vote(node, true)))
 }
 
-struct Restore {
-    backup: Option<QuorumBackup>,
-    ticks_left: u32,
-}
-
-impl Fault for Restore {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        self.backup = Some(cluster.back_up_quorum());
-        Ok("back up all controllers, to restore them later".into())
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+fn restore(cluster: &mut SimCluster, _target: FaultTarget<'_>) -> BeginResult {
+    let (mut backup, mut ticks_left) = (Some(cluster.back_up_quorum()), SHUTDOWN_TICKS);
+    let description = "back up all controllers, to restore them later".into();
+    Ok(Fault::new(Impairment::Nodes(cluster.voters()), description).ended_by(move |cluster| {
         let voters = cluster.voters();
-        if !bring_down(cluster, &voters, &mut self.ticks_left) {
+        if !bring_down(cluster, &voters, &mut ticks_left) {
             return EndResult::Pending;
         }
-        cluster.restore_quorum(self.backup.take().expect("a fault ends once, after it has begun"));
+        cluster.restore_quorum(backup.take().expect("a fault ends once"));
         voters.into_iter().for_each(|id| cluster.start(id));
         EndResult::Done
-    }
-
-    fn impairs(&self, cluster: &SimCluster) -> Impairment {
-        Impairment::Nodes(cluster.voters())
-    }
+    }))
 }

@@ -1,21 +1,14 @@
 //! Rolling restart, as an operator does it: each node in turn is shut down cleanly and started again, and the next one
 //! stops only when it is back in the ISR of its partitions.
 
-use super::{BeginResult, EndResult, Fault, FaultKind};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::simulation::now_ns;
 
 /// The `rolling-restart` fault. Its parameter is each node's downtime.
-pub const KIND: FaultKind = FaultKind {
-    name: "rolling-restart",
-    create: |target| {
-        let downtime_ns = target.magnitude() * 1_000_000;
-        Box::new(RollingRestart { nodes: vec![target.node], done: 0, downtime_ns, stage: Stage::Waiting })
-    },
-    strength: Some((100, 3_000)),
-    max_duration_ms: 1_000,
-};
+pub const KIND: FaultKind =
+    FaultKind { name: "rolling-restart", begin, strength: Some((100, 3_000)), max_duration_ms: 1_000 };
 
 /// How long the operator waits for a node that has started to rejoin its ISRs, in nanoseconds.
 pub const REJOIN_TIMEOUT_NS: u64 = 60_000_000_000;
@@ -54,20 +47,21 @@ fn has_rejoined(cluster: &SimCluster, id: i32) -> bool {
     !cluster.has_role(id) || (ledger.has_all_metadata(broker) && (cluster.log_directories(id) == 0 || is_serving()))
 }
 
-impl Fault for RollingRestart {
-    fn take_other_nodes(&mut self, nodes: &mut Vec<i32>) {
-        self.nodes.append(nodes);
+fn begin(cluster: &mut SimCluster, mut target: FaultTarget<'_>) -> BeginResult {
+    let mut nodes = target.take_nodes();
+    nodes.retain(|id| !cluster.is_lost(*id) && cluster.has_role(*id));
+    if nodes.is_empty() {
+        return Err("its nodes are lost");
     }
+    let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    let fault = Fault::new(Impairment::Nodes(nodes.clone()), format!("restart {} in turn", names.join(", ")));
+    let downtime_ns = target.magnitude() * 1_000_000;
+    let mut restart = RollingRestart { nodes, done: 0, downtime_ns, stage: Stage::Waiting };
+    Ok(fault.ended_by(move |cluster| restart.advance(cluster)))
+}
 
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        self.nodes.retain(|id| !cluster.is_lost(*id) && cluster.has_role(*id));
-        if self.nodes.is_empty() {
-            return Err("its nodes are lost");
-        }
-        Ok(format!("restart {} in turn", self.nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")))
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
+impl RollingRestart {
+    fn advance(&mut self, cluster: &mut SimCluster) -> EndResult {
         let Some(id) = self.nodes.get(self.done).copied() else { return EndResult::Done };
         match self.stage {
             _ if cluster.is_lost(id) || !cluster.has_role(id) => {
@@ -94,9 +88,5 @@ impl Fault for RollingRestart {
             Stage::Waiting | Stage::Stopping | Stage::Down { .. } | Stage::Rejoining { .. } => {}
         }
         EndResult::Pending
-    }
-
-    fn impairs(&self, _cluster: &SimCluster) -> Impairment {
-        Impairment::Nodes(self.nodes.clone())
     }
 }

@@ -1,35 +1,14 @@
 //! High network latency from one node to another.
 
-use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
-use crate::world::Strength;
-use crate::{event::Impairment, world::SimCluster};
+use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use crate::world::{SimCluster, Strength};
 
 /// The `slow-link` fault, which affects one direction of a link.
-pub const KIND: FaultKind = FaultKind {
-    name: "slow-link",
-    create: |target| Box::new(SlowLink { target }),
-    strength: Some((5, 1_500)),
-    max_duration_ms: 15_000,
-};
+pub const KIND: FaultKind = FaultKind { name: "slow-link", begin, strength: Some((5, 1_500)), max_duration_ms: 15_000 };
 
-struct SlowLink {
-    target: FaultTarget,
-}
-
-impl Fault for SlowLink {
-    fn begin(&mut self, cluster: &mut SimCluster) -> BeginResult {
-        let (other, delay_ms) = (cluster.peer(self.target), self.target.magnitude());
-        self.target.other = Some(other);
-        cluster.delay_link(self.target.node, other, Strength::Add(delay_ms));
-        Ok(format!("{delay_ms} ms from {} to {other}", self.target.node))
-    }
-
-    fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
-        cluster.delay_link(self.target.node, cluster.peer(self.target), Strength::Remove(self.target.magnitude()));
-        EndResult::Done
-    }
-
-    fn impairs(&self, cluster: &SimCluster) -> Impairment {
-        Impairment::Link(self.target.node, cluster.peer(self.target))
-    }
+fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
+    let (node, peer, delay_ms) = (target.node, target.peer(cluster), target.magnitude());
+    cluster.delay_link(node, peer, Strength::Add(delay_ms));
+    let fault = Fault::on_link(node, peer, format!("{delay_ms} ms from {node} to {peer}"));
+    Ok(fault.healed_by(move |cluster| cluster.delay_link(node, peer, Strength::Remove(delay_ms))))
 }

@@ -5,23 +5,17 @@
 //! writing them. A broker must therefore never retry a failed fsync, and the node loses the data that was not on the
 //! device.
 
-use super::{FaultKind, disk_error::DiskErrors};
-use crate::world::DiskSelector;
+use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use crate::world::{DiskSelector, SimCluster};
 use runtime::simulation::disk::DiskFaults;
 
 /// The `sync-fails` fault. By default every fsync of the data disks fails.
-pub const KIND: FaultKind = FaultKind {
-    name: "sync-fails",
-    create: |target| {
-        let rate = target.magnitude();
-        Box::new(DiskErrors {
-            node: target.node,
-            selector: DiskSelector::Data,
-            faults: DiskFaults { sync_error: rate, ..DiskFaults::default() },
-            loses_unsynced: true,
-            description: format!("{rate} of 1000 syncs of {} fail", target.node),
-        })
-    },
-    strength: Some((50, 1_000)),
-    max_duration_ms: 8000,
-};
+pub const KIND: FaultKind = FaultKind { name: "sync-fails", begin, strength: Some((50, 1_000)), max_duration_ms: 8000 };
+
+fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
+    let (node, rate) = (target.node, target.magnitude());
+    let faults = DiskFaults { sync_error: rate, ..DiskFaults::default() };
+    cluster.start_disk_errors(node, DiskSelector::Data, faults, true)?;
+    let fault = Fault::on_node(node, format!("{rate} of 1000 syncs of {node} fail"));
+    Ok(fault.healed_by(move |cluster| cluster.stop_disk_errors(node, faults)))
+}
