@@ -224,8 +224,3 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.shards.lock().get(&partition).cloned()
     }
 }
-
-/// Returns Java's `String.hashCode`, from which Kafka derives the partition of a group or a transactional id.
-pub(crate) fn java_hash(key: &str) -> i32 {
-    key.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
-}

@@ -10,9 +10,9 @@ pub(crate) mod topic_regex;
 mod topics;
 mod transactions;
 
-pub use protocol::topic_name::OFFSETS_TOPIC;
+pub use protocol::{coordinator::partition_for, topic_name::OFFSETS_TOPIC};
 
-use crate::coordinator::{CoordinatorRuntime, Shard, java_hash};
+use crate::coordinator::{CoordinatorRuntime, Shard};
 use crate::replica_manager::ReplicaManager;
 use groups::{
     assignors::Assignor,
@@ -28,10 +28,7 @@ use metadata::{
     image::{Image, TopicImage},
     record::ConfigResource,
 };
-use protocol::{
-    error_code::ErrorCode,
-    ids::{BrokerId, PartitionIndex},
-};
+use protocol::{error_code::ErrorCode, ids::BrokerId};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use timeouts::TimeoutLimits;
 
@@ -166,33 +163,5 @@ impl GroupCoordinator {
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let partition = partition_for(group, topic.partition_count());
         self.shards.shard(partition).ok_or(ErrorCode::NotCoordinator)
-    }
-}
-
-/// Returns the `__consumer_offsets` partition of a group: the non-negative Java hash of the group id, modulo the
-/// partition count (`GroupCoordinatorService.partitionFor`, `Utils.abs`).
-pub fn partition_for(group: &str, partitions: usize) -> PartitionIndex {
-    let hash = java_hash(group);
-    let count = i32::try_from(partitions).expect("the partition count fits an i32").max(1);
-    PartitionIndex(hash.checked_abs().unwrap_or(0) % count)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partition_for_matches_kafka_group_hash() {
-        // The hash of "my-group" is negative, and the hash of "polygenelubricants" is Integer.MIN_VALUE.
-        for (group, partition) in [
-            ("", 0),
-            ("a", 47),
-            ("my-group", 12),
-            ("polygenelubricants", 0),
-            ("gr\u{fc}\u{df}e", 23),
-            ("\u{1f600}", 49),
-        ] {
-            assert_eq!(partition_for(group, 50), PartitionIndex(partition), "{group}");
-        }
     }
 }

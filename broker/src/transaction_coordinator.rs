@@ -15,14 +15,14 @@ pub mod markers;
 mod shard;
 pub mod verification;
 
-use crate::coordinator::{CoordinatorRuntime, Shard, java_hash};
+use crate::coordinator::{CoordinatorRuntime, Shard};
 use crate::replica_manager::ReplicaManager;
 use markers::MarkerSender;
 use metadata::{config::Properties, delta::MetadataChanges, image::Image};
 use protocol::{
-    coordinator::Effects,
+    coordinator::{Effects, partition_for},
     error_code::ErrorCode,
-    ids::{BrokerId, PartitionIndex, ProducerId, WallMillis},
+    ids::{BrokerId, ProducerId, WallMillis},
     transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC},
 };
 use runtime::{
@@ -273,28 +273,8 @@ impl TransactionCoordinator {
     }
 }
 
-/// Returns the `__transaction_state` partition of a transactional id: the non-negative Java hash of the id, modulo the
-/// partition count (`TransactionStateManager.partitionFor`, `Utils.abs`).
-pub fn partition_for(transactional_id: &str, partitions: usize) -> PartitionIndex {
-    let count = i32::try_from(partitions).expect("the partition count fits an i32").max(1);
-    PartitionIndex(java_hash(transactional_id).checked_abs().unwrap_or(0) % count)
-}
-
 /// Returns the coordinator of a transactional id, or `None` if its partition does not exist or has no leader.
 pub fn coordinator_of(image: &Image, transactional_id: &str) -> Option<BrokerId> {
     let topic = image.topic_by_name(TRANSACTION_STATE_TOPIC)?;
     topic.partition(partition_for(transactional_id, topic.partition_count()))?.leader
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partition_for_matches_kafka_hash() {
-        // The hash of "my-group" is negative, and the hash of "polygenelubricants" is Integer.MIN_VALUE.
-        for (id, partition) in [("a", 47), ("my-group", 12), ("polygenelubricants", 0), ("\u{1f600}", 49)] {
-            assert_eq!(partition_for(id, 50), PartitionIndex(partition), "{id}");
-        }
-    }
 }

@@ -3,7 +3,7 @@
 
 pub mod wire;
 
-use crate::ids::{MonotonicMillis, WallMillis};
+use crate::ids::{MonotonicMillis, PartitionIndex, WallMillis};
 
 /// The time of a coordinator operation, on each clock that a shard uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,5 +47,34 @@ impl<Record, Response> Effects<Record, Response> {
     pub fn extend(&mut self, more: Self) {
         self.records.extend(more.records);
         self.responses.extend(more.responses);
+    }
+}
+
+/// Returns the partition of `__consumer_offsets` or `__transaction_state` that stores a group or a transactional id:
+/// the non-negative Java `String.hashCode` of the key, modulo the partition count
+/// (`GroupCoordinatorService.partitionFor`, `TransactionStateManager.partitionFor`, `Utils.abs`).
+pub fn partition_for(key: &str, partitions: usize) -> PartitionIndex {
+    let hash = key.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
+    let count = i32::try_from(partitions).expect("the partition count fits an i32").max(1);
+    PartitionIndex(hash.checked_abs().unwrap_or(0) % count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partition_for_matches_kafka_hash() {
+        // The hash of "my-group" is negative, and the hash of "polygenelubricants" is Integer.MIN_VALUE.
+        for (key, partition) in [
+            ("", 0),
+            ("a", 47),
+            ("my-group", 12),
+            ("polygenelubricants", 0),
+            ("gr\u{fc}\u{df}e", 23),
+            ("\u{1f600}", 49),
+        ] {
+            assert_eq!(partition_for(key, 50), PartitionIndex(partition), "{key}");
+        }
     }
 }

@@ -3,10 +3,10 @@
 
 use super::{Ledger, NEVER};
 use crate::event::{Entry, Exchange, Fields};
-use broker::transaction_coordinator::partition_for;
 use client::connection::RequestStage;
 use groups::record::TopicPartitions;
 use metadata::image::Image;
+use protocol::coordinator::partition_for;
 use protocol::{
     api::{self, ApiKey},
     error_code::ErrorCode,

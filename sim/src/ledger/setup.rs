@@ -1,9 +1,8 @@
 //! Pure. What the ledger must know of a scenario in advance, because no event shows it.
 
 use super::Ledger;
-use broker::group_coordinator::{OFFSETS_TOPIC, partition_for};
 use client::OffsetResetStrategy;
-use protocol::ids::TopicPartition;
+use protocol::{coordinator::partition_for, ids::TopicPartition, topic_name::OFFSETS_TOPIC};
 use scenario::{Scenario, WorkloadKind};
 
 impl Ledger {
