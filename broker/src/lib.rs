@@ -9,7 +9,6 @@ pub mod config;
 mod controller_addresses;
 pub mod controller_link;
 pub mod coordinator;
-pub mod event;
 mod expiry;
 pub mod fetch_sessions;
 pub mod group_coordinator;
@@ -30,6 +29,7 @@ mod report;
 mod server;
 mod topic_configs;
 
+pub use broker_event as event;
 pub use config::{BrokerConfig, ListenerConfig, ServerConfig};
 pub use failure::{BrokerFailure, METADATA_CHECKPOINT};
 pub use replica_manager::LogDirLoadError;

@@ -10,7 +10,6 @@
 
 mod channel;
 mod completion;
-pub mod event;
 pub mod markers;
 mod shard;
 pub mod verification;

@@ -12,12 +12,12 @@
 
 mod config;
 pub mod control;
-pub mod event;
 mod raft;
 mod report;
 mod server;
 
 pub use config::ControllerConfig;
+pub use metadata::event;
 pub use raft::{DynamicQuorumConfig, Leadership, LogOpenError, MemberEndpoint, QuorumOptions, RaftStartError};
 pub use requests::address;
 

@@ -4,9 +4,9 @@
 use super::{
     TransactionCoordinator,
     completion::{Completion, DecisionSource, ShardAddress},
-    event::TransactionEvent,
 };
 use crate::coordinator::{CoordinatorShard, ShardContext, ShardEffects};
+use crate::event::TransactionEvent;
 use crate::partition::context::monotonic_now;
 use bytes::Bytes;
 use protocol::{

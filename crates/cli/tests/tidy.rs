@@ -31,9 +31,11 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("controller", &["protocol", "metadata", "client", "requests", "runtime", "security", "instrumentation"]),
     ("groups", &["protocol", "instrumentation"]),
     ("transactions", &["protocol", "instrumentation"]),
+    ("broker-event", &["protocol", "metadata", "storage", "groups", "transactions", "runtime"]),
     (
         "broker",
         &[
+            "broker-event",
             "protocol",
             "metadata",
             "storage",
@@ -112,7 +114,6 @@ const BROKER_LAYERS: &[(&str, u32)] = &[
     ("controller_addresses", 0),
     ("throttle", 0),
     ("topic_configs", 0),
-    ("event", 0),
     ("expiry", 0),
     ("failure", 0),
     ("metrics", 0),

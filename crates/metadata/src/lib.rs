@@ -6,5 +6,6 @@
 
 pub mod config;
 pub mod delta;
+pub mod event;
 pub mod image;
 pub mod record;

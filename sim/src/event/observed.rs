@@ -1,8 +1,7 @@
 //! Pure. An event with its time and node, in the form that invariants and the timeline receive.
 
 use crate::event::{ClientEvent, ClusterEvent, Exchange, MemberEvent, TenantEvent, TransactionEvent};
-use broker::event::ReplicaEvent;
-use broker::transaction_coordinator::event::TransactionEvent as CoordinatorEvent;
+use broker::event::{ReplicaEvent, TransactionEvent as CoordinatorEvent};
 use controller::event::ControllerEvent;
 use protocol::ids::{BrokerId, TopicPartition};
 use storage::event::LogEvent;

@@ -2,7 +2,7 @@
 //! of each transactional id according to the committed ones.
 
 use super::{Batch, CommittedLog, Ledger};
-use broker::transaction_coordinator::event::TransactionEvent;
+use broker::event::TransactionEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -8,7 +8,8 @@ use crate::event::{
     ClusterEvent, Impairment,
     observed::{AnyEvent, ObservedEvent},
 };
-use broker::{event::ReplicaEvent, group_coordinator::OFFSETS_TOPIC, transaction_coordinator::event::TransactionEvent};
+use broker::event::{ReplicaEvent, TransactionEvent};
+use broker::group_coordinator::OFFSETS_TOPIC;
 use controller::event::ControllerEvent;
 use metadata::{
     image::Image,

@@ -43,7 +43,7 @@ topic = "orders"
 enum OwnedEvent {
     Log(LogEvent),
     Replica(ReplicaEvent),
-    Coordinator(broker::transaction_coordinator::event::TransactionEvent),
+    Coordinator(broker::event::TransactionEvent),
     Controller(ControllerEvent),
     Client(ClientEvent),
     Member(MemberEvent),

@@ -9,7 +9,7 @@ use crate::{
     invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
-use broker::{event::ReplicaEvent, transaction_coordinator::event::TransactionEvent};
+use broker::event::{ReplicaEvent, TransactionEvent};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 

@@ -11,7 +11,7 @@ use crate::{
     invariants::{Invariant, Reliance},
     ledger::Ledger,
 };
-use broker::transaction_coordinator::event::TransactionEvent;
+use broker::event::TransactionEvent;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 use transactions::record::TransactionRecord;

@@ -1,7 +1,7 @@
 //! Pure. Describes the events of transaction coordinators.
 
 use super::EventText;
-use broker::transaction_coordinator::event::TransactionEvent;
+use broker::event::TransactionEvent;
 use runtime::observe::Event;
 use transactions::record::TransactionRecord;
 

@@ -1,5 +1,5 @@
 //! What a group coordinator reports to observers about offsets in transactions, in
-//! [`crate::event::ReplicaEvent::GroupOffsets`]. A shard that has seen no transaction reports none of it.
+//! [`crate::ReplicaEvent::GroupOffsets`]. A shard that has seen no transaction reports none of it.
 
 use groups::{
     ids::{GroupId, MemberId},

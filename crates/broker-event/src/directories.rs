@@ -45,7 +45,8 @@ impl DirectoryAction {
         }
     }
 
-    pub(crate) fn emit(self, partition: TopicPartition) {
+    /// Emits the action as an event of this partition.
+    pub fn emit(self, partition: TopicPartition) {
         runtime::observe::emit(|| ReplicaEvent::Directory { partition, action: self });
     }
 }

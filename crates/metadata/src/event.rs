@@ -1,8 +1,10 @@
 //! Events that a controller emits for the simulator's trace and invariant checks.
+//!
+//! They are in this crate so that the checker does not depend on the controller.
 
-use metadata::record::Record;
+use crate::record::Record;
+use instrumentation::{Digest, Event};
 use protocol::ids::{BrokerId, DirectoryId, MetadataOffset};
-use runtime::observe::{Digest, Event};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// A change in a controller's role, its applied metadata or its view of broker liveness.

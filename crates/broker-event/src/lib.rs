@@ -1,10 +1,14 @@
 //! The events that a broker and its replicas emit for observers such as the simulator's trace and invariants.
+//!
+//! They have a crate of their own so that the checker does not depend on the broker.
 
 mod directories;
 mod offsets;
+mod transaction_coordinator;
 
 pub use directories::DirectoryAction;
 pub use offsets::OffsetsAction;
+pub use transaction_coordinator::TransactionEvent;
 
 use protocol::ids::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, ProducerId, TopicPartition,
