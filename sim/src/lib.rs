@@ -4,11 +4,7 @@
 //! The building blocks of scenarios are Rust, one per file: [`world::faults`], [`workloads`], [`invariants`].
 //! Everything except [`world`], [`run`] and the workloads is plain code that is tested without a simulated cluster.
 
-pub mod access;
-pub mod event;
 pub mod external;
-pub mod invariants;
-pub mod ledger;
 pub mod loading;
 pub mod mutants;
 pub mod operations;
@@ -21,4 +17,5 @@ pub mod service;
 pub mod workloads;
 pub mod world;
 
+pub use checker::{access, event, invariants, ledger};
 pub use scenario;

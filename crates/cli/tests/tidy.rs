@@ -1,5 +1,5 @@
-//! Enforces the rules of ARCHITECTURE.md and CONTRIBUTING.md: dependencies between crates, layers within `broker` and
-//! `sim`, pure files, length limits, type names, and the links of the documentation.
+//! Enforces the rules of ARCHITECTURE.md and CONTRIBUTING.md: dependencies between crates, layers within `broker`,
+//! `checker` and `sim`, pure files, length limits, type names, and the links of the documentation.
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
 
@@ -56,8 +56,24 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["protocol", "metadata", "client", "administration", "proxy", "scenario", "node", "runtime", "security"],
     ),
     (
+        "checker",
+        &[
+            "protocol",
+            "metadata",
+            "storage",
+            "groups",
+            "transactions",
+            "broker-event",
+            "client",
+            "history",
+            "scenario",
+            "runtime",
+        ],
+    ),
+    (
         "sim",
         &[
+            "checker",
             "history",
             "scenario",
             "node",
@@ -132,13 +148,12 @@ const SIM_LAYERS: &[(&str, u32)] = &[
     ("mutants", 7),
     ("world", 6),
     ("recording", 5),
-    ("invariants", 4),
-    ("ledger", 3),
     ("operations", 2),
-    ("event", 1),
     ("external", 0),
-    ("access", 0),
 ];
+
+/// The layers of `checker`, with the same rule.
+const CHECKER_LAYERS: &[(&str, u32)] = &[("lib", 4), ("invariants", 3), ("ledger", 2), ("event", 1), ("access", 0)];
 
 /// The names and keywords that a file starting with `//! Pure.` must not use.
 const IMPURE: &[&str] = &[
@@ -311,7 +326,9 @@ fn state_machines_have_automatic_mutants() {
 #[test]
 fn modules_do_not_depend_on_higher_layers() {
     let sources = sources();
-    for (folder, layers) in [("broker/src/", BROKER_LAYERS), ("sim/src/", SIM_LAYERS)] {
+    for (folder, layers) in
+        [("broker/src/", BROKER_LAYERS), ("crates/checker/src/", CHECKER_LAYERS), ("sim/src/", SIM_LAYERS)]
+    {
         for (name, text) in sources.iter().filter(|(name, _)| !is_test(name)) {
             let Some(file) = name.strip_prefix(folder) else { continue };
             assert_eq!(check_layers(layers, file, text), Ok(()), "{name}");

@@ -139,10 +139,12 @@ impl ClientLiveness {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        event::MemberAction,
-        invariants::fixture::{member, named_partition, orders, tag},
-    };
+    use crate::event::{GroupMember, MemberAction};
+    use history::transactions::script::{named_partition, tag};
+
+    fn orders() -> TopicPartition {
+        named_partition().by_id()
+    }
 
     #[test]
     fn liveness_counts_only_commits_with_new_record() {
@@ -175,14 +177,15 @@ mod tests {
             let offset = Some(Offset(operation as i64));
             ClientEvent::SendAcknowledged { to: named_partition(), tag: tag(operation), offset, safe: true }
         };
-        let reader = member(1).reader;
+        let reader = ClientEvent::FIRST_MEMBER + 1;
+        let member = GroupMember { group: "readers".into(), reader };
         let polled = |operation| ClientEvent::Polled {
             from: named_partition(),
             offset: Offset(operation as i64),
             tag: tag(operation),
             reader,
         };
-        liveness.observe(&AnyEvent::Member(&MemberEvent { member: member(1), action: MemberAction::CommitsFirst }));
+        liveness.observe(&AnyEvent::Member(&MemberEvent { member, action: MemberAction::CommitsFirst }));
         observe(&mut liveness, invoked(1));
         liveness.begin();
         observe(&mut liveness, acknowledged(1));

@@ -1,0 +1,178 @@
+//! Pure. Every error code that a well-behaved client receives has a cause, at any depth of the response of any API.
+//!
+//! [`table`] lists the possible causes of each code, and [`causes`] decides from the ledger whether one of them held
+//! between the request and its response. Most codes have none: they answer only a request that no such client sends.
+
+mod causes;
+mod table;
+
+use crate::{
+    event::{
+        Entry, Exchange,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use causes::ErrorResponse;
+use protocol::{
+    api,
+    ids::{Sequence, TopicPartition},
+    record_batch::BatchHeader,
+    transaction::ProducerIdAndEpoch,
+};
+use std::collections::BTreeMap;
+
+/// Detects error codes that nothing justifies.
+#[derive(Default)]
+pub struct ErrorsAreJustified {
+    /// The last sequence number that each producer has seen acknowledged in each partition, and when.
+    acknowledged: BTreeMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+}
+
+/// Returns the header of the batch that an entry of a Produce response answers, and its producer.
+fn batch(exchange: &Exchange, entry: &Entry<'_>) -> Option<(BatchHeader, ProducerIdAndEpoch)> {
+    let sent = exchange.request_for(entry).filter(|sent| sent.has("records"))?;
+    let header = BatchHeader::parse(sent.bytes("records")).ok()?;
+    let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
+    Some((header, producer))
+}
+
+impl ErrorsAreJustified {
+    fn on_acknowledged(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) {
+        if let Some((tp, (header, producer))) = entry.partition_in(&ledger.image).zip(batch(exchange, entry)) {
+            let acknowledged = (header.last_sequence(), ledger.now);
+            let latest = self.acknowledged.entry((tp, producer)).or_insert(acknowledged);
+            *latest = (*latest).max(acknowledged);
+        }
+    }
+}
+
+impl Invariant for ErrorsAreJustified {
+    fn name(&self) -> &'static str {
+        "errors_are_justified"
+    }
+
+    fn description(&self) -> &'static str {
+        "140: every error code that a well-behaved client receives has a cause"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::EXCHANGE
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
+        for entry in exchange.answers() {
+            let code = entry.error();
+            if code.is_none() {
+                if exchange.is(&[api::PRODUCE]) && entry.fields.has("base_offset") {
+                    self.on_acknowledged(ledger, exchange, &entry);
+                }
+                continue;
+            }
+            let error = ErrorResponse::new(ledger, exchange, entry, &self.acknowledged);
+            match table::causes(code).iter().find(|cause| error.has(**cause)) {
+                Some(cause) => drop(error.exemption(*cause).map(|exemption| ledger.exempt(exemption))),
+                None => return Err(format!("{exchange} got {code} for {entry}, which nothing justifies")),
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{
+            Fixture, assignment, consumer_join, elected, in_sync, init_producer_id, list_groups, list_offsets,
+            producer, transaction, unknown_member,
+        },
+    };
+    use broker_event::ReplicaEvent;
+    use groups::record::Record;
+    use protocol::topic_name::OFFSETS_TOPIC;
+    use protocol::{error_code::ErrorCode, transaction::TRANSACTION_STATE_TOPIC};
+    use transactions::metadata::TransactionState;
+
+    fn leading() -> Fixture<ErrorsAreJustified> {
+        Fixture::new(ErrorsAreJustified::default()).cluster().lead(1, 0, 0).wait(5)
+    }
+
+    #[test]
+    fn check_fails_when_code_is_never_justified() {
+        assert_eq!(leading().exchange(1, list_offsets(ErrorCode::None, 0)).verdict, Ok(()));
+        assert!(leading().exchange(2, list_offsets(ErrorCode::UnknownServerError, 0)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_not_leader_only_from_follower_or_disturbed_leader() {
+        let not_leader = || list_offsets(ErrorCode::NotLeaderOrFollower, -1);
+        assert!(leading().exchange(1, not_leader()).verdict.is_err());
+        assert_eq!(leading().exchange(2, not_leader()).verdict, Ok(()));
+        let crashed = |broker| leading().inject(ClusterEvent::Crashed { broker, power: false });
+        assert_eq!(crashed(1).exchange(1, not_leader()).verdict, Ok(()));
+        assert!(crashed(3).exchange(1, not_leader()).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_too_few_replicas_from_former_leader_but_not_from_follower() {
+        let too_few = || list_offsets(ErrorCode::NotEnoughReplicasAfterAppend, -1);
+        let replaced = || {
+            let next = leading().ledger.image.offset();
+            let published = || ReplicaEvent::MetadataImage { next, digest: 0 };
+            let fixture = leading().replica(1, published()).record(elected(2, None)).record(in_sync(&[1, 2, 3]));
+            fixture.lead(2, 1, 0).high_watermark(2, 1, 0, &[1, 2, 3], &[1, 2, 3]).replica(3, published()).wait(5)
+        };
+        assert_eq!(replaced().exchange(1, too_few()).verdict, Ok(()));
+        assert!(replaced().exchange(3, too_few()).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_loading_from_election_until_coordinator_has_loaded() {
+        let fixture = || Fixture::new(ErrorsAreJustified::default()).coordinator(OFFSETS_TOPIC).wait(5);
+        let loading = || list_groups(ErrorCode::CoordinatorLoadInProgress);
+        assert!(fixture().exchange(2, loading()).verdict.is_err());
+        let mut election = elected(2, None);
+        if let metadata::record::Record::PartitionChange { topic_id, .. } = &mut election {
+            *topic_id = fixture().ledger.image.topic_by_name(OFFSETS_TOPIC).unwrap().id;
+        }
+        assert_eq!(fixture().record(election).exchange(2, loading()).verdict, Ok(()));
+    }
+
+    #[test]
+    fn check_allows_concurrent_transactions_while_committed_state_is_prepared() {
+        let verdict = |committed| {
+            let fixture = Fixture::new(ErrorsAreJustified::default()).coordinator(TRANSACTION_STATE_TOPIC);
+            let never_committed = Some(transaction(TransactionState::Empty, producer(1, 1)));
+            let fixture = fixture.stored(committed, producer(1, 0)).written(1, "payments", never_committed);
+            fixture.wait(5).exchange(1, init_producer_id(ErrorCode::ConcurrentTransactions)).verdict
+        };
+        assert_eq!(verdict(TransactionState::PrepareAbort), Ok(()));
+        assert!(verdict(TransactionState::CompleteAbort).is_err());
+    }
+
+    #[test]
+    fn check_allows_unknown_member_only_until_removed_member_has_rejoined() {
+        let stable = |epoch| {
+            let mut record = assignment("a", epoch, &[0], &[]);
+            if let Record::CurrentAssignment { value: Some(value), .. } = &mut record {
+                value.pending_revocation.clear();
+            }
+            record
+        };
+        let joined = || {
+            let fixture = Fixture::new(ErrorsAreJustified::default()).coordinator(OFFSETS_TOPIC).wait(5);
+            fixture.groups(0, 0, vec![stable(1)]).exchange(1, consumer_join(1))
+        };
+        let joining = || joined().exchange(1, (consumer_join(0).0, None));
+        let removal = || Record::CurrentAssignment { group: "readers".into(), member: "a".into(), value: None };
+        let rejoining = || joining().groups(1, 0, vec![removal(), stable(3)]);
+        assert_eq!(rejoining().exchange(1, unknown_member(1)).verdict, Ok(()));
+        assert!(rejoining().exchange(1, unknown_member(0)).verdict.is_err(), "a join is never unknown");
+        assert!(rejoining().exchange(1, consumer_join(3)).exchange(1, unknown_member(3)).verdict.is_err());
+        assert!(joining().exchange(1, unknown_member(1)).verdict.is_err(), "the member was not removed");
+    }
+}

@@ -1,0 +1,154 @@
+//! Pure. What a response tells a client was true at some time between the request and the response: leaders and
+//! coordinators, the offsets of a log, assignments, committed offsets, and the lists of groups and transactions.
+//!
+//! Other invariants check the records in a Fetch response and the offset in a Produce response.
+
+mod coordinators;
+mod logs;
+mod lookups;
+
+use crate::{
+    event::{
+        Entry, Exchange,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::{AnswerSource, Ledger},
+};
+use protocol::api;
+
+/// Detects responses whose contents the ledger contradicts.
+#[derive(Default)]
+pub struct ResponsesMatchCluster {
+    commits: coordinators::AcknowledgedCommits,
+}
+
+/// Returns the description of a failed check.
+fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise()) }
+}
+
+impl ResponsesMatchCluster {
+    fn check_entry(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+        let unless_lost = |checked: Result<(), String>, source: Option<AnswerSource<'_>>| {
+            checked.or_else(|what| require(source.is_some_and(|it| ledger.excuses_answer(exchange, it)), || what))
+        };
+        let metadata = Some(AnswerSource::Metadata);
+        let member = entry.group.zip(exchange.member()).map(|(group, id)| AnswerSource::Member(group, id));
+        unless_lost(lookups::check_leader_hint(ledger, entry), metadata)?;
+        let (checked, source) = match exchange.api.key {
+            _ if !entry.error().is_none() => return Ok(()),
+            api::METADATA | api::DESCRIBE_TOPIC_PARTITIONS => {
+                (lookups::check_partition(ledger, exchange, entry), metadata)
+            }
+            api::FIND_COORDINATOR => (lookups::check_coordinator(ledger, exchange, entry), metadata),
+            api::FETCH | api::LIST_OFFSETS | api::OFFSET_FOR_LEADER_EPOCH | api::PRODUCE => {
+                (logs::check(ledger, exchange, entry), entry.partition_in(&ledger.image).map(AnswerSource::Log))
+            }
+            api::OFFSET_COMMIT | api::OFFSET_FETCH => {
+                (self.commits.check(ledger, exchange, entry), entry.group.map(AnswerSource::Group))
+            }
+            api::SYNC_GROUP => (coordinators::check_classic_assignment(ledger, exchange, entry), member),
+            api::CONSUMER_GROUP_HEARTBEAT => (coordinators::check_assignment(ledger, exchange, entry), member),
+            // A listing has many sources.
+            api::LIST_GROUPS => return coordinators::check_group_list(ledger, exchange, entry),
+            api::LIST_TRANSACTIONS | api::DESCRIBE_TRANSACTIONS => {
+                return coordinators::check_transactions(ledger, exchange, entry);
+            }
+            _ => return Ok(()),
+        };
+        unless_lost(checked, source)
+    }
+}
+
+impl Invariant for ResponsesMatchCluster {
+    fn name(&self) -> &'static str {
+        "responses_match_cluster"
+    }
+
+    fn description(&self) -> &'static str {
+        "141: the leaders, offsets, assignments and listings in a response were true while its request was pending"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::EXCHANGE
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
+        for entry in exchange.answers() {
+            let checked = self.check_entry(ledger, exchange, &entry);
+            checked.map_err(|what| format!("{exchange} returned for {entry}: {what}"))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{
+            Fixture, classic_join, classic_sync, consumer_join, generation_with_member, in_sync, list_offsets, orders,
+            partition_of, topic_metadata,
+        },
+    };
+    use metadata::record::Record;
+    use protocol::{
+        error_code::ErrorCode,
+        ids::{TopicId, TopicPartition},
+    };
+
+    fn leading() -> Fixture<ResponsesMatchCluster> {
+        let fixture = Fixture::new(ResponsesMatchCluster::default()).cluster().lead(1, 0, 0);
+        let next = fixture.ledger.image.offset();
+        fixture.replica(1, broker_event::ReplicaEvent::MetadataImage { next, digest: 0 })
+    }
+
+    #[test]
+    fn check_fails_when_latest_offset_is_not_high_watermark() {
+        let verdict = |offset| {
+            let fixture = leading().high_watermark(1, 0, 5, &[1, 2, 3], &[1, 2, 3]).wait(2);
+            fixture.exchange(1, list_offsets(ErrorCode::None, offset)).verdict
+        };
+        assert_eq!(verdict(5), Ok(()));
+        assert!(verdict(4).is_err() && verdict(6).is_err());
+    }
+
+    #[test]
+    fn restore_excuses_only_metadata_and_only_until_brokers_have_new_image() {
+        let offset = leading().ledger.image.offset();
+        let restored = || leading().inject(ClusterEvent::QuorumRestored { offset }).wait(2);
+        let wrong = || topic_metadata(orders().topic_id, 3);
+        assert_eq!(restored().exchange(2, wrong()).verdict, Ok(()));
+        assert!(restored().exchange(1, list_offsets(ErrorCode::None, 6)).verdict.is_err());
+        let image = || broker_event::ReplicaEvent::MetadataImage { next: offset.next(), digest: 0 };
+        let informed = (1..=4).fold(restored().record(in_sync(&[1, 2])), |fixture, id| fixture.replica(id, image()));
+        assert!(informed.wait(2).exchange(2, wrong()).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_full_heartbeat_gets_no_assignment() {
+        assert!(leading().exchange(1, consumer_join(1)).verdict.is_err_and(|what| what.contains("no assignment")));
+    }
+
+    #[test]
+    fn check_fails_when_group_leader_assigns_to_member_outside_generation() {
+        let verdict = |assignee| {
+            let topic_id = TopicId(uuid::Uuid::from_u128(99));
+            let fixture = leading().record(Record::Topic { name: "__consumer_offsets".into(), topic_id });
+            let fixture = fixture.record(partition_of(TopicPartition { topic_id, ..orders() }, &[1])).wait(1);
+            let joined = fixture.exchange(1, classic_join()).groups(0, 0, vec![generation_with_member(1, "a", None)]);
+            joined.exchange(1, classic_sync(assignee)).verdict
+        };
+        assert_eq!(verdict("a"), Ok(()));
+        assert!(verdict("b").is_err_and(|what| what.contains("the assignee b")));
+    }
+
+    #[test]
+    fn check_fails_when_metadata_names_leader_that_never_was() {
+        assert_eq!(leading().exchange(2, topic_metadata(orders().topic_id, 1)).verdict, Ok(()));
+        assert!(leading().exchange(2, topic_metadata(orders().topic_id, 3)).verdict.is_err());
+    }
+}

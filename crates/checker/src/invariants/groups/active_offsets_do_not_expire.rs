@@ -1,0 +1,302 @@
+//! Pure. Offset expiration: a group's committed offsets for a topic never expire while a member subscribes to the
+//! topic, regardless of their age and of clock faults (KIP-211; `OffsetMetadataManager.cleanupExpiredOffsets`,
+//! KAFKA-13636). Nor does a pending offset of an open transaction expire, or the group that has it (Redpanda's
+//! CORE-16998).
+//!
+//! Exemption: the topic that the offset was committed for has been deleted. Clients commit by topic name, so the
+//! coordinator's metadata at the time of the commit determines that topic. The exemption does not extend to a later
+//! topic of the same name.
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use groups::{
+    ids::{GroupId, TopicName},
+    record::{CommittedOffset, Record as GroupRecord},
+};
+use protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Identifies a commit in whichever replica's log it is found.
+type CommitKey = (GroupId, TopicName, PartitionIndex, Offset, WallMillis, Option<TopicId>);
+
+/// Detects offset tombstones for topics that the group still subscribes to.
+#[derive(Default)]
+pub struct ActiveOffsetsDoNotExpire {
+    /// The topic id behind each commit outside a transaction; `None` if the coordinator knew no topic of that name. It
+    /// includes commits that were truncated, so the coordinator's own log decides which one a tombstone removes.
+    topics: BTreeMap<CommitKey, Option<TopicId>>,
+}
+
+impl Invariant for ActiveOffsetsDoNotExpire {
+    fn name(&self) -> &'static str {
+        "active_offsets_do_not_expire"
+    }
+
+    fn description(&self) -> &'static str {
+        "58: a group's offsets are retained while a member subscribes to the topic, or a transaction has one pending"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. }) =
+            observed.event
+        else {
+            return Ok(());
+        };
+        if !ledger.groups.is_latest(*partition, *leader_epoch) {
+            return Ok(());
+        }
+        keeps_pending_offsets(ledger, observed.broker, *partition, *base_offset, records)?;
+        let (log, mut removed) = (*partition, BTreeSet::new());
+        for record in records.iter() {
+            let GroupRecord::Offset { group, topic, partition, value } = record else { continue };
+            let key = |commit: &CommittedOffset| {
+                (group.clone(), topic.clone(), *partition, commit.offset, commit.committed_at, commit.topic_id)
+            };
+            if let Some(commit) = value {
+                let known = ledger.image_of(observed.broker).topic_by_name(topic).map(|topic| topic.id);
+                self.topics.insert(key(commit), known);
+            } else if let Some(logged) = ledger.logged_offset(observed.broker, log, *base_offset, record)
+                && let Some(commit) = logged.committed
+                && let Some(topic_id) = self.topics.get(&key(commit)).copied().unwrap_or(commit.topic_id)
+                && ledger.image.topic(topic_id).is_some()
+            {
+                removed.insert((group, topic));
+            }
+        }
+        for (group, topic) in removed {
+            if let Some(subscriber) = subscriber(ledger, group, topic, *base_offset) {
+                return Err(format!(
+                    "{group} lost its committed offsets for {topic}, which {subscriber} subscribes to"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks that the batch at `base_offset` deletes no pending offset, and no group that has one.
+fn keeps_pending_offsets(
+    ledger: &Ledger,
+    broker: BrokerId,
+    log: TopicPartition,
+    base_offset: Offset,
+    records: &[GroupRecord],
+) -> Result<(), String> {
+    let (mut lost, mut deleted_groups) = (Vec::new(), BTreeSet::new());
+    for record in records {
+        match record {
+            GroupRecord::Offset { value: None, .. } => lost.push(record),
+            GroupRecord::ClassicGroup { group, value: None } | GroupRecord::ConsumerGroup { group, value: None } => {
+                deleted_groups.insert(group);
+            }
+            // The group only changes its type.
+            GroupRecord::ClassicGroup { group, .. } | GroupRecord::ConsumerGroup { group, .. } => {
+                deleted_groups.remove(group);
+            }
+            _ => {}
+        }
+    }
+    if !deleted_groups.is_empty() {
+        lost.extend(ledger.open_offsets(broker, log, base_offset).filter(|it| deleted_groups.contains(it.group())));
+    }
+    for record in lost {
+        if let GroupRecord::Offset { group, topic, partition, .. } = record
+            && let Some(producer) = ledger.logged_offset(broker, log, base_offset, record).and_then(|it| it.pending)
+        {
+            return Err(format!(
+                "{group} or its offset for {topic}-{partition} expired while producer {producer} has one pending"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a member that subscribes to the topic, according to the group's records below the offset `below`.
+fn subscriber(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) -> Option<String> {
+    let (mut classic, mut members, mut regexes) = (None, BTreeMap::new(), BTreeMap::new());
+    for (_, record) in ledger.groups.records_of(group).filter(|(end, _)| *end <= below) {
+        match record {
+            GroupRecord::ClassicGroup { value, .. } => classic = value.as_ref(),
+            GroupRecord::Member { member, value, .. } => drop(members.insert(member, value.as_ref())),
+            GroupRecord::RegularExpression { regex, value, .. } => drop(regexes.insert(regex, value.as_ref())),
+            _ => {}
+        }
+    }
+    let by_regex =
+        |regex: &String| regexes.get(regex).is_some_and(|found| found.is_some_and(|it| it.topics.contains(topic)));
+    let consumers = members.iter().filter_map(|(member, value)| Some((*member, (*value)?)));
+    let mut consumers =
+        consumers.filter(|(_, value)| value.topics.contains(topic) || value.regex.as_ref().is_some_and(by_regex));
+    if let Some((member, _)) = consumers.next() {
+        return Some(member.to_string());
+    }
+    let members = classic.into_iter().flat_map(|group| &group.members);
+    members.filter(|member| member.is_subscribed_to(topic)).map(|member| member.member.to_string()).next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, commit, epoch, orders, orders_name};
+    use groups::{
+        ids::Generation,
+        record::{ClassicGroupValue, ClassicMemberValue, MemberValue, RegularExpressionValue},
+    };
+    use metadata::record::Record;
+    use protocol::transaction::TransactionResult;
+    use storage::event::AppendOrigin;
+
+    type Checked = Fixture<ActiveOffsetsDoNotExpire>;
+
+    impl Checked {
+        /// The coordinator on broker 1 appends each record to its log as a batch, from `offset` onward.
+        fn logs(self, offset: i64, leader_epoch: i32, records: Vec<GroupRecord>) -> Self {
+            (offset..).zip(records).fold(self, |fixture, (at, record)| {
+                fixture.append(1, at, leader_epoch, 0, AppendOrigin::Leader).groups(at, leader_epoch, vec![record])
+            })
+        }
+    }
+
+    fn tombstone() -> GroupRecord {
+        let GroupRecord::Offset { group, topic, partition, .. } = commit(5, "") else {
+            unreachable!("not an Offset record")
+        };
+        GroupRecord::Offset { group, topic, partition, value: None }
+    }
+
+    /// A classic group with one member per topic, each subscribed with version 0 of `ConsumerProtocolSubscription`.
+    fn classic(topics: &[&str]) -> GroupRecord {
+        let member = |topic: &&str| ClassicMemberValue {
+            member: "m".into(),
+            instance: None,
+            client_id: String::new(),
+            client_host: String::new(),
+            rebalance_timeout_ms: 1,
+            session_timeout_ms: 1,
+            subscription: [&[0, 0, 0, 0, 0, 1, 0, topic.len() as u8], topic.as_bytes(), &[255; 4]].concat().into(),
+            assignment: Default::default(),
+        };
+        let value = ClassicGroupValue {
+            protocol_type: "consumer".into(),
+            generation: Generation(1),
+            protocol: Some("range".into()),
+            leader: None,
+            state_since: None,
+            members: topics.iter().map(member).collect(),
+        };
+        GroupRecord::ClassicGroup { group: "readers".into(), value: Some(value) }
+    }
+
+    fn consumer(topics: &[&str], regex: Option<&str>) -> GroupRecord {
+        let value = MemberValue {
+            instance: None,
+            rack: None,
+            client_id: String::new(),
+            client_host: String::new(),
+            topics: topics.iter().map(|topic| TopicName::from(*topic)).collect(),
+            regex: regex.map(str::to_owned),
+            rebalance_timeout_ms: 1,
+            assignor: None,
+            classic: None,
+        };
+        GroupRecord::Member { group: "readers".into(), member: "m".into(), value: Some(value) }
+    }
+
+    fn matches(topics: &[&str]) -> GroupRecord {
+        let topics = topics.iter().map(|topic| TopicName::from(*topic)).collect();
+        let value = Some(RegularExpressionValue { topics, version: 1, resolved_at: WallMillis(0) });
+        GroupRecord::RegularExpression { group: "readers".into(), regex: "o.*".into(), value }
+    }
+
+    /// Writes these records and a commit, and then a tombstone for the commit.
+    fn expires(mut before: Vec<GroupRecord>) -> Result<(), String> {
+        before.push(commit(5, ""));
+        let count = before.len() as i64;
+        let fixture = Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 1, before);
+        fixture.groups(count, 1, vec![tombstone()]).verdict
+    }
+
+    #[test]
+    fn check_fails_when_offset_of_subscribed_topic_is_removed() {
+        let topic = &*orders_name().topic;
+        assert!(expires(vec![]).is_ok());
+        assert!(expires(vec![classic(&["bills"])]).is_ok());
+        assert!(expires(vec![classic(&["bills", topic])]).is_err());
+        assert!(expires(vec![classic(&[topic]), classic(&[])]).is_ok());
+        assert!(expires(vec![consumer(&["bills"], None), matches(&[topic])]).is_ok());
+        assert!(expires(vec![consumer(&[topic], None)]).is_err());
+        assert!(expires(vec![consumer(&[], Some("o.*")), matches(&[topic])]).is_err());
+        let left = GroupRecord::Member { group: "readers".into(), member: "m".into(), value: None };
+        assert!(expires(vec![consumer(&[topic], None), left]).is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_pending_offset_or_its_group_is_removed() {
+        let pending =
+            || Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().offsets_log(0, Some(7), commit(5, ""));
+        let deleted = || GroupRecord::ClassicGroup { group: "readers".into(), value: None };
+        for record in [tombstone(), deleted()] {
+            assert!(pending().groups(1, 1, vec![record.clone()]).verdict.is_err());
+            let aborted = pending().offsets_marker(1, 7, TransactionResult::Abort, vec![]);
+            assert!(aborted.groups(2, 1, vec![record]).verdict.is_ok());
+        }
+        assert!(pending().groups(1, 1, vec![deleted(), epoch(1)]).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_ignores_tombstone_from_stale_coordinator() {
+        let expires_in = |leader_epoch| {
+            let committed = vec![consumer(&[&orders_name().topic], None), commit(5, "")];
+            let fixture = Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 2, committed);
+            fixture.groups(2, leader_epoch, vec![tombstone()]).verdict
+        };
+        assert!(expires_in(1).is_ok());
+        assert!(expires_in(2).is_err());
+    }
+
+    #[test]
+    fn check_allows_offset_removal_for_deleted_topic_but_not_for_recreated_one() {
+        let topic_id = orders().topic_id;
+        let committed =
+            |fixture: Checked, at| fixture.logs(at, 1, vec![consumer(&[&orders_name().topic], None), commit(5, "")]);
+        let deleted = || {
+            committed(Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster(), 0)
+                .record(Record::RemoveTopic { topic_id })
+        };
+        assert!(deleted().groups(2, 1, vec![tombstone()]).verdict.is_ok());
+        let next = TopicId(uuid::Uuid::from_u128(8));
+        let recreated = || deleted().record(Record::Topic { name: "orders".into(), topic_id: next });
+        assert!(recreated().groups(2, 1, vec![tombstone()]).verdict.is_ok());
+        assert!(committed(recreated(), 2).groups(4, 1, vec![tombstone()]).verdict.is_err());
+    }
+
+    #[test]
+    fn check_ignores_records_that_were_truncated_from_log_of_coordinator() {
+        let committed = || {
+            let records = vec![consumer(&[&orders_name().topic], None), commit(5, "")];
+            Checked::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 1, records)
+        };
+        let expires_after_truncation = |fixture: Checked| {
+            assert_eq!(fixture.verdict, Ok(()));
+            fixture.truncate(1, 4, 2).logs(2, 2, vec![tombstone()]).verdict
+        };
+        let recreated = committed()
+            .record(Record::RemoveTopic { topic_id: orders().topic_id })
+            .record(Record::Topic { name: "orders".into(), topic_id: TopicId(uuid::Uuid::from_u128(8)) });
+        assert_eq!(expires_after_truncation(recreated.logs(2, 1, vec![tombstone(), commit(6, "")])), Ok(()));
+        let left = GroupRecord::Member { group: "readers".into(), member: "m".into(), value: None };
+        assert!(expires_after_truncation(committed().logs(2, 1, vec![left, tombstone()])).is_err());
+    }
+}

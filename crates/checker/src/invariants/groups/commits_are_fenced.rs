@@ -1,0 +1,324 @@
+//! Pure. Offset commit fencing: once a newer generation or member epoch is committed, the coordinator accepts no offset
+//! commit from an older one (`ClassicGroup.validateOffsetCommit`, `ConsumerGroup.validateOffsetCommit`).
+//! The same holds for a transactional commit that carries a generation or member epoch (KIP-447). A member of a
+//! consumer group may use an older epoch for partitions that it has owned ever since (KIP-1251).
+//!
+//! A member that rejoins with epoch 0 has not kept its partitions, even if it gets the same ones back. The assignments
+//! in the log do not show such a rejoin, but the member's requests do.
+
+use crate::{
+    event::{
+        Exchange, GroupMember, MemberAction, MemberEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::{OffsetsAction, ReplicaEvent};
+use groups::record::{CommittedOffset, CurrentAssignmentValue, Record};
+use protocol::{
+    api,
+    ids::{BrokerId, Offset, TopicPartition},
+};
+use std::collections::BTreeMap;
+
+/// The epoch of a member that is no longer in the group. It is greater than any epoch that a commit can carry.
+const REMOVED: i32 = i32::MAX;
+
+/// Detects accepted offset commits that carry a stale generation or member epoch.
+#[derive(Default)]
+pub struct CommitsAreFenced {
+    /// For each pending commit, as of its invocation: the committed generation or member epoch, the one that the member
+    /// had, and the member id.
+    pending: BTreeMap<(GroupMember, u64), (i32, i32, String)>,
+    /// The latest generation or epoch in which each member was assigned partitions or invoked a commit. A queued commit
+    /// may be sent that late.
+    reached: BTreeMap<GroupMember, i32>,
+}
+
+impl Invariant for CommitsAreFenced {
+    fn name(&self) -> &'static str {
+        "commits_are_fenced"
+    }
+
+    fn description(&self) -> &'static str {
+        "55: an offset commit with a stale generation or member epoch is never accepted"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::MEMBER | EventKinds::REPLICA | EventKinds::EXCHANGE
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Exchange(exchange) = observed.event {
+            return check_rejoined(ledger, exchange);
+        }
+        if let AnyEvent::Replica(ReplicaEvent::GroupOffsets { partition, action, .. }) = observed.event
+            && let OffsetsAction::CommitAccepted { group, member, generation: generation @ 0.., records } = action
+            && let Some(current) = logged_generation(ledger, observed.broker, *partition, group, member)
+            && *generation < current
+            && !has_kept(logged_records(ledger, observed.broker, *partition, group), member, *generation, records)
+        {
+            let current = if current == REMOVED { "had been removed".to_owned() } else { format!("was in {current}") };
+            return Err(format!(
+                "{member} of {group} committed in a transaction in generation {generation}, but {current}"
+            ));
+        }
+        let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
+        match action {
+            MemberAction::CommitInvoked { attempt, id, generation, .. } => {
+                let classic = ledger.committed_generation(&member.group).map(|generation| generation.0);
+                let epoch = || ledger.committed_member_epoch(&member.group, id).map(|epoch| epoch.0);
+                let current = classic.or_else(epoch).unwrap_or(-1);
+                self.pending.insert((member.clone(), *attempt), (current, *generation, id.clone()));
+                let reached = self.reached.entry(member.clone()).or_insert(*generation);
+                *reached = (*reached).max(*generation);
+            }
+            MemberAction::CommitAcknowledged { attempt, generation } => {
+                let Some((current, invoked_in, id)) = self.pending.remove(&(member.clone(), *attempt)) else {
+                    return Ok(());
+                };
+                let current = current.max(written_in(ledger, member, &id, *attempt).unwrap_or(current));
+                // A member that has since been fenced sent the commit in the generation of the invocation, or in a
+                // later one.
+                let reached = self.reached.get(member).copied().unwrap_or(-1);
+                let sent_in = invoked_in.max(*generation).max(reached);
+                if current == REMOVED {
+                    return Err(format!(
+                        "{member} committed in generation {sent_in}, after it had left or was removed"
+                    ));
+                }
+                if sent_in < current && !wrote_kept_partitions(ledger, member, &id, *attempt, sent_in) {
+                    return Err(format!("{member} committed in generation {sent_in}, but the group was in {current}"));
+                }
+            }
+            MemberAction::Assigned { generation, .. } => drop(self.reached.insert(member.clone(), *generation)),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a commit which was sent after its member had rejoined with epoch 0 succeeds with no earlier epoch.
+fn check_rejoined(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
+    if !exchange.is(&[api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT]) || exchange.response().is_none() {
+        return Ok(());
+    }
+    let Some((id, sent_in)) = exchange.member().zip(exchange.generation()) else { return Ok(()) };
+    let joined = ledger.sessions.member(exchange.request().text("group_id"), id).and_then(|member| member.joined);
+    let is_accepted = || exchange.answers().iter().any(|entry| entry.partition.is_some() && entry.error().is_none());
+    match joined.filter(|(at, epoch)| *at <= exchange.sent_at && (0..*epoch).contains(&sent_in) && is_accepted()) {
+        Some((_, epoch)) => Err(format!("{id} committed in epoch {sent_in}, after it had rejoined in epoch {epoch}")),
+        None => Ok(()),
+    }
+}
+
+/// Returns the group's generation or the member's epoch at the end of a coordinator's log.
+fn logged_generation(ledger: &Ledger, broker: BrokerId, log: TopicPartition, group: &str, id: &str) -> Option<i32> {
+    let batches = ledger.coordinator_log(broker, log, Offset(i64::MAX)).rev().map_while(|contents| contents);
+    let mut records = batches.flat_map(|batch| batch.records().iter().rev()).filter(|it| **it.group() == *group);
+    records.find_map(|record| epoch_in(record, id))?
+}
+
+/// Returns the known records of a group in a coordinator's log, latest first.
+fn logged_records<'a>(
+    ledger: &'a Ledger,
+    broker: BrokerId,
+    log: TopicPartition,
+    group: &'a str,
+) -> impl Iterator<Item = &'a Record> {
+    let batches = ledger.coordinator_log(broker, log, Offset(i64::MAX)).rev().flatten();
+    batches.flat_map(|batch| batch.records().iter().rev()).filter(move |it| **it.group() == *group)
+}
+
+/// Returns whether the commit is in the group's log, for partitions that the member had owned since epoch `since`.
+fn wrote_kept_partitions(ledger: &Ledger, committer: &GroupMember, id: &str, attempt: u64, since: i32) -> bool {
+    let metadata = committer.commit_metadata(attempt);
+    let is_commit =
+        |record: &&Record| matches!(record, Record::Offset { value: Some(value), .. } if *value.metadata == *metadata);
+    let records = || ledger.groups.records_of(&committer.group).rev().map(|(_, record)| record);
+    let from_commit = || records().skip_while(|record| !is_commit(record));
+    let offsets: Vec<Record> = from_commit().take_while(is_commit).cloned().collect();
+    has_kept(from_commit(), id, since, &offsets)
+}
+
+/// Returns whether each assignment of the member, back to one of epoch `since` or earlier, has the partitions of
+/// `offsets`. It does not rely on the assignment epochs that the coordinator has recorded.
+fn has_kept<'a>(latest_first: impl Iterator<Item = &'a Record>, id: &str, since: i32, offsets: &[Record]) -> bool {
+    let assignments = latest_first.filter_map(|record| match record {
+        Record::CurrentAssignment { member, value, .. } if **member == *id => Some(value.as_ref()),
+        _ => None,
+    });
+    let mut owning = assignments.map_while(|current| {
+        current.filter(|current| current.member_epoch.0 > 0 && offsets.iter().all(|offset| owns(current, offset)))
+    });
+    owning.any(|current| current.member_epoch.0 <= since)
+}
+
+fn owns(current: &CurrentAssignmentValue, offset: &Record) -> bool {
+    let Record::Offset { partition, value: Some(CommittedOffset { topic_id: Some(topic_id), .. }), .. } = offset else {
+        return false;
+    };
+    let owned = [&current.assigned, &current.pending_revocation];
+    owned.iter().any(|topics| topics.get(topic_id).is_some_and(|partitions| partitions.contains(partition)))
+}
+
+/// Returns the group's generation or the member's epoch at the position of the commit in the group's log.
+fn written_in(ledger: &Ledger, committer: &GroupMember, id: &str, attempt: u64) -> Option<i32> {
+    let metadata = committer.commit_metadata(attempt);
+    let mut earlier = ledger.groups.records_of(&committer.group).rev().map(|(_, record)| record);
+    earlier
+        .find(|record| matches!(record, Record::Offset { value: Some(value), .. } if *value.metadata == *metadata))?;
+    earlier.find_map(|record| epoch_in(record, id))?
+}
+
+/// Returns the group's generation or the member's epoch, if the record sets it. A deleted classic group has none.
+fn epoch_in(record: &Record, id: &str) -> Option<Option<i32>> {
+    match record {
+        Record::ClassicGroup { value, .. } => Some(value.as_ref().map(|value| value.generation.0)),
+        // A static member that leaves temporarily keeps its record, with a negative epoch.
+        Record::CurrentAssignment { member, value, .. } if **member == *id => {
+            Some(Some(value.as_ref().map(|value| value.member_epoch.0).filter(|epoch| *epoch >= 0).unwrap_or(REMOVED)))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{
+        Fixture, assignment, commit, consumer_join, generation, member, offset_commit, orders,
+    };
+
+    fn commits(in_generation: i32, generation: i32) -> [MemberEvent; 2] {
+        let (attempt, offsets) = (0, BTreeMap::new());
+        let event = |action| MemberEvent { member: member(1), action };
+        let invoked = MemberAction::CommitInvoked { attempt, id: "a".into(), generation: in_generation, offsets };
+        [event(invoked), event(MemberAction::CommitAcknowledged { attempt, generation })]
+    }
+
+    #[test]
+    fn check_fails_when_commit_has_stale_generation() {
+        let verdict = |before, after| {
+            let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![generation(4)]);
+            let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
+            commits(before, after).into_iter().fold(fixture, Fixture::member).verdict
+        };
+        assert!(verdict(4, 4).is_ok() && verdict(3, 5).is_ok() && verdict(4, -1).is_ok());
+        assert!(verdict(3, 3).is_err() && verdict(3, -1).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_transactional_commit_is_stale() {
+        for record in [generation(4), assignment("a", 4, &[], &[])] {
+            for (generation, is_valid) in [(4, true), (-1, true), (3, false)] {
+                let fixture = Fixture::new(CommitsAreFenced::default()).cluster().offsets_log(0, None, record.clone());
+                let action = OffsetsAction::CommitAccepted {
+                    group: "readers".into(),
+                    member: "a".into(),
+                    generation,
+                    records: [].into(),
+                };
+                assert_eq!(fixture.offsets_action(action).verdict.is_ok(), is_valid, "{generation}");
+            }
+        }
+    }
+
+    #[test]
+    fn check_fails_when_commit_has_stale_member_epoch() {
+        let verdict = |epoch, member_id: &str| {
+            let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(
+                0,
+                1,
+                vec![assignment(member_id, 4, &[], &[])],
+            );
+            let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
+            commits(epoch, epoch).into_iter().fold(fixture, Fixture::member).verdict
+        };
+        assert!(verdict(4, "a").is_ok() && verdict(3, "b").is_ok());
+        assert!(verdict(3, "a").is_err());
+    }
+
+    #[test]
+    fn check_allows_older_member_epoch_only_when_partition_was_kept() {
+        let verdict = |meanwhile: &[i32]| {
+            let mut offset = commit(5, &member(1).commit_metadata(0));
+            if let Record::Offset { value: Some(value), .. } = &mut offset {
+                value.topic_id = Some(orders().topic_id);
+            }
+            let assignments = [(3, &[0][..]), (4, meanwhile), (5, &[0])];
+            let mut records = assignments.map(|(epoch, assigned)| assignment("a", epoch, assigned, &[])).to_vec();
+            records.push(offset);
+            let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, records);
+            commits(3, 3).into_iter().fold(fixture, Fixture::member).verdict
+        };
+        assert!(verdict(&[0]).is_ok());
+        assert!(verdict(&[1]).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_commit_has_epoch_from_before_rejoin() {
+        let rejoined = || Fixture::new(CommitsAreFenced::default()).cluster().exchange(1, consumer_join(4)).wait(1);
+        assert_eq!(rejoined().exchange(1, offset_commit(4)).verdict, Ok(()));
+        assert!(rejoined().exchange(1, offset_commit(3)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_queued_commit_sent_in_epoch_of_later_commit() {
+        let verdict = |generation| {
+            let fixture =
+                Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
+            let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
+            let [invoked, acknowledged] = commits(3, -1);
+            let action =
+                MemberAction::CommitInvoked { attempt: 1, id: "a".into(), generation, offsets: BTreeMap::new() };
+            fixture.member(invoked).member(MemberEvent { member: member(1), action }).member(acknowledged).verdict
+        };
+        assert!(verdict(4).is_ok());
+        assert!(verdict(3).is_err());
+    }
+
+    #[test]
+    fn check_allows_commit_when_generation_advances_while_in_flight() {
+        let [invoked, acknowledged] = commits(3, 3);
+        let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![generation(3)]);
+        let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(invoked);
+        let fixture = fixture.groups(1, 1, vec![generation(4)]).high_watermark(1, 1, 2, &[1, 2, 3], &[1, 2, 3]);
+        assert!(fixture.member(acknowledged).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_commit_is_written_after_next_generation() {
+        let written = |is_late: bool| {
+            let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![generation(4)]);
+            let [invoked, acknowledged] = commits(4, 4);
+            let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(invoked);
+            let (commit, next) = (commit(5, &member(1).commit_metadata(0)), generation(5));
+            let records = if is_late { vec![next, commit] } else { vec![commit, next] };
+            fixture.groups(1, 1, records).member(acknowledged).verdict
+        };
+        assert!(written(false).is_ok());
+        assert!(written(true).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_commit_is_written_after_member_removal() {
+        let written = |is_late: bool| {
+            let fixture =
+                Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
+            let [invoked, acknowledged] = commits(4, 4);
+            let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(invoked);
+            let tombstone = Record::CurrentAssignment { group: "readers".into(), member: "a".into(), value: None };
+            let commit = commit(5, &member(1).commit_metadata(0));
+            let records = if is_late { vec![tombstone, commit] } else { vec![commit, tombstone] };
+            fixture.groups(1, 1, records).member(acknowledged).verdict
+        };
+        assert!(written(false).is_ok());
+        assert!(written(true).is_err());
+    }
+}

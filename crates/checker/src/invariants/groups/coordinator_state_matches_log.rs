@@ -1,0 +1,139 @@
+//! Pure. Coordinator loading: the state that a group coordinator loads equals a replay of all group records in the
+//! order in which they were written, regardless of log compaction (`CoordinatorLoaderImpl`, KAFKA-17306). This includes
+//! the pending offsets of open transactions.
+//!
+//! A batch that no coordinator wrote has no effect on group state. Exemption: after a failed write to the partition,
+//! part of the write may be in the log although the coordinator never reported it, so its contents are unknown.
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::{Invariant, Reliance},
+    ledger::{BatchContents, Exemption, Ledger},
+};
+use broker_event::ReplicaEvent;
+use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::collections::BTreeSet;
+use storage::event::LogEvent;
+
+/// Compares the state that a coordinator loads with a replay of the uncompacted log.
+#[derive(Default)]
+pub struct CoordinatorStateMatchesLog {
+    /// The partitions that have had a failed write.
+    failed: BTreeSet<TopicPartition>,
+}
+
+impl Invariant for CoordinatorStateMatchesLog {
+    fn name(&self) -> &'static str {
+        "coordinator_state_matches_log"
+    }
+
+    fn description(&self) -> &'static str {
+        "59: a coordinator loads the group state that was written, with or without compaction"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::LOG
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Log(LogEvent::Failed { partition, .. }) = observed.event {
+            self.failed.insert(*partition);
+        }
+        let AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, end, recorded, .. }) = observed.event else {
+            return Ok(());
+        };
+        let Some(expected) = self.replay(ledger, observed.broker, *partition, *end) else { return Ok(()) };
+        match recorded.difference(&expected) {
+            Some(difference) => Err(format!(
+                "{} loaded {partition} up to {end}, but its state differs from the written records: {difference}",
+                observed.broker
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+impl CoordinatorStateMatchesLog {
+    /// Replays a replica's log as if it had never been compacted. Returns `None` if the log has an unreported batch
+    /// that a coordinator may have written.
+    fn replay(
+        &self,
+        ledger: &Ledger,
+        broker: BrokerId,
+        partition: TopicPartition,
+        end: Offset,
+    ) -> Option<ReplayedState> {
+        let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
+        for contents in ledger.coordinator_log(broker, partition, end) {
+            match contents {
+                Some(BatchContents::Plain(records)) => records.iter().for_each(|record| groups.load(record.clone())),
+                Some(BatchContents::Transactional(producer, records)) => {
+                    records.iter().for_each(|record| groups.load_transactional(*producer, record.clone()));
+                }
+                Some(BatchContents::Marker(producer, result)) => drop(groups.end_transaction(*producer, *result)),
+                None if self.failed.contains(&partition) && ledger.exempt(Exemption::UnreportedWrite) => return None,
+                None => {}
+            }
+        }
+        Some(groups.replayed_state())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, commit, epoch, orders};
+    use groups::record::Record;
+    use protocol::ids::LeaderEpoch;
+    use std::sync::Arc;
+    use storage::event::AppendOrigin;
+
+    /// Two batches are written, and broker 2 has replicated the first `batches` of them.
+    fn replicated(batches: i64) -> Fixture<CoordinatorStateMatchesLog> {
+        let fixture = Fixture::new(CoordinatorStateMatchesLog::default()).cluster();
+        let fixture = fixture.groups(0, 1, vec![commit(5, "a")]).groups(1, 1, vec![epoch(3)]);
+        (0..batches).fold(fixture, |fixture, at| fixture.append(2, at, 1, at as u32, AppendOrigin::Follower))
+    }
+
+    fn loads(fixture: Fixture<CoordinatorStateMatchesLog>, end: i64, records: Vec<Record>) -> Result<(), String> {
+        let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
+        records.into_iter().for_each(|record| groups.load(record));
+        let (partition, leader_epoch) = (orders(), LeaderEpoch(2));
+        let recorded = Arc::new(groups.replayed_state());
+        fixture
+            .replica(2, ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end: Offset(end), recorded })
+            .verdict
+    }
+
+    #[test]
+    fn check_fails_when_loaded_state_is_incomplete_or_different() {
+        assert!(loads(replicated(2), 2, vec![epoch(3), commit(5, "a")]).is_ok());
+        assert!(loads(replicated(1), 1, vec![commit(5, "a")]).is_ok());
+        assert!(loads(replicated(2), 2, vec![commit(5, "a")]).is_err());
+        assert!(loads(replicated(2), 2, vec![commit(5, "a"), epoch(4)]).is_err());
+        assert!(loads(replicated(1), 1, vec![commit(5, "a"), epoch(3)]).is_err());
+        assert!(loads(replicated(2), 2, vec![]).is_err());
+    }
+
+    #[test]
+    fn check_compares_loaded_state_with_coordinators_own_log() {
+        // The next leader wrote a different batch at offset 1, and the replica may hold either version.
+        let fixture = || replicated(1).groups(1, 2, vec![epoch(9)]);
+        assert!(loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(9)]).is_ok());
+        assert!(loads(fixture().append(2, 1, 1, 1, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_ok());
+        assert!(
+            loads(fixture().append(2, 1, 2, 7, AppendOrigin::Follower), 2, vec![commit(5, "a"), epoch(3)]).is_err()
+        );
+        // A batch that no coordinator wrote has no effect, but after a failed write its contents are unknown.
+        let unknown = || fixture().append(2, 1, 3, 7, AppendOrigin::Follower);
+        assert!(loads(unknown(), 2, vec![commit(5, "a")]).is_ok());
+        assert!(loads(unknown(), 2, vec![commit(5, "a"), epoch(3)]).is_err());
+        let failed = unknown().log(1, LogEvent::Failed { partition: orders(), writing: Offset(2) });
+        assert!(loads(failed, 2, vec![commit(5, "a"), epoch(3)]).is_ok());
+    }
+}

@@ -1,0 +1,237 @@
+//! Pure. At-least-once delivery: a group commits an offset only after its members have read all records below it, and
+//! by the end of the run it has read every record that was not deleted (a lost write in Jepsen's `kafka` as clients see
+//! it).
+//!
+//! Partitions that an operator adds are checked like the original ones. Exemptions:
+//!
+//! - The members commit before they process (at-most-once), and so may skip records by design.
+//! - The group has read an earlier topic of the same name. OffsetCommit and OffsetFetch have no topic ids before
+//!   version 10, so a member can carry an old position into the new topic. It may skip the records below that position,
+//!   or wait for its leader epoch, as Kafka's consumer does; `offsets_belong_to_topic` checks the coordinator's part.
+//! - A request from a killed producer may arrive after the last owner has stopped polling. Such a record was never
+//!   acknowledged and need not be read.
+//! - The group has stopped at a transaction that hangs because faults destroyed its marker or its state.
+
+use crate::{
+    event::{
+        ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance, RunEnd},
+    ledger::{Exemption, Ledger},
+};
+use broker_event::ReplicaEvent;
+use groups::record::Record;
+use protocol::ids::{Offset, TopicPartition};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use storage::event::{AppendOrigin, LogEvent};
+
+/// Detects records that a consumer group commits past, or never reads.
+#[derive(Default)]
+pub struct GroupsSkipNothing {
+    /// For each group, the topics from which its members were assigned partitions.
+    topics: BTreeMap<String, BTreeSet<Arc<str>>>,
+    /// The offset of each partition's last record, which is written after the groups have stopped.
+    last: BTreeMap<NamedPartition, Offset>,
+    /// One past the last acknowledged record, not counting that final record.
+    acknowledged_end: BTreeMap<TopicPartition, Offset>,
+    /// The member that was last assigned each partition, until the partition is revoked.
+    owners: BTreeMap<TopicPartition, GroupMember>,
+    /// The first offset that was appended to a partition after it lost its owner.
+    first_late: BTreeMap<TopicPartition, Offset>,
+}
+
+impl Invariant for GroupsSkipNothing {
+    fn name(&self) -> &'static str {
+        "groups_skip_nothing"
+    }
+
+    fn description(&self) -> &'static str {
+        "71: a group commits only offsets that it has read up to, and eventually reads every record"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::MEMBER | EventKinds::LOG
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Member(MemberEvent { member, action }) = observed.event
+            && let MemberAction::Assigned { partitions, .. } | MemberAction::Revoked { partitions, .. } = action
+        {
+            for tp in partitions.iter().filter_map(|tp| ledger.current_partition(&tp.topic, tp.partition)) {
+                if let MemberAction::Assigned { .. } = action {
+                    self.first_late.remove(&tp.by_id());
+                    self.owners.insert(tp.by_id(), member.clone());
+                } else if self.owners.get(&tp.by_id()) == Some(member) {
+                    self.owners.remove(&tp.by_id());
+                }
+            }
+        }
+        match observed.event {
+            AnyEvent::Member(MemberEvent { member, action: MemberAction::StoppedPolling }) => {
+                self.owners.retain(|_, owner| owner != member);
+            }
+            AnyEvent::Log(LogEvent::Appended { partition, base_offset, origin: AppendOrigin::Leader, .. })
+                if !self.owners.contains_key(partition) =>
+            {
+                self.first_late.entry(*partition).or_insert(*base_offset);
+            }
+            AnyEvent::Member(MemberEvent { member, action: MemberAction::Assigned { partitions, .. } }) => {
+                let topics = self.topics.entry(member.group.clone()).or_default();
+                topics.extend(partitions.iter().map(|tp| tp.topic.clone()));
+            }
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), .. })
+                if tag.writer == RecordTag::DRAIN_WRITER =>
+            {
+                self.last.insert(to.clone(), *offset);
+            }
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, offset: Some(offset), .. }) => {
+                let end = self.acknowledged_end.entry(to.by_id()).or_default();
+                *end = offset.plus(1).max(*end);
+            }
+            AnyEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) => {
+                for record in records.iter() {
+                    let Record::Offset { group, topic, partition, value: Some(value) } = record else { continue };
+                    let tp = PartitionName::new(topic, *partition);
+                    if let Some(read) = ledger.group_max_read_offset(group, &tp).filter(|read| *read < value.offset) {
+                        return Err(format!(
+                            "group {group} committed offset {} for {tp} without reading offset {read}",
+                            value.offset
+                        ));
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+        if !end.drained {
+            return Ok(());
+        }
+        for (group, topics) in &self.topics {
+            let all = topics.iter().flat_map(|topic| partitions_of(ledger, topic));
+            let all: Vec<NamedPartition> = all.collect();
+            for tp in all {
+                let Some(last) = self.last.get(&tp).copied() else { continue };
+                let late = self.first_late.get(&tp.by_id()).copied().unwrap_or(last);
+                let last = last.min(late.max(self.acknowledged_end.get(&tp.by_id()).copied().unwrap_or_default()));
+                if let Some(read) = ledger.group_read_offset(group, &tp).filter(|read| *read < last)
+                    && !(ledger.group_read_same_name_topic(group, &tp) && ledger.exempt(Exemption::RecreatedTopic))
+                    && !(is_hanging_at(ledger, tp.by_id(), read) && ledger.exempt(Exemption::LostTransactionState))
+                {
+                    return Err(format!("{group} never read offset {read} of {tp}, which ends at {last}"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether an open transaction starts at `offset`, and has lost the marker or the state that would end it.
+fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
+    let mut open = ledger.open_transactions().filter(|(of, open)| *of == tp && open.first_offset() == offset);
+    open.any(|(_, open)| ledger.has_producer_lost_state(open.producer().id))
+}
+
+fn partitions_of(ledger: &Ledger, topic: &str) -> Vec<NamedPartition> {
+    let found = ledger.image.topic_by_name(topic).into_iter().flat_map(|topic| topic.partitions());
+    found.filter_map(|(partition, _)| ledger.current_partition(topic, partition)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{
+        Fixture, commit, member, named_partition, orders, orders_name, partition_of, producer, tag,
+    };
+    use protocol::{ids::PartitionIndex, transaction::TransactionResult};
+
+    fn started() -> Fixture<GroupsSkipNothing> {
+        let assigned = MemberAction::Assigned { id: "a".into(), generation: 1, partitions: vec![orders_name()] };
+        Fixture::new(GroupsSkipNothing::default()).cluster().member(MemberEvent { member: member(1), action: assigned })
+    }
+
+    fn reads(fixture: Fixture<GroupsSkipNothing>, offset: i64) -> Fixture<GroupsSkipNothing> {
+        let tag = tag(offset as u64);
+        fixture.client(ClientEvent::Polled {
+            from: named_partition(),
+            offset: Offset(offset),
+            tag,
+            reader: member(1).reader,
+        })
+    }
+
+    #[test]
+    fn check_fails_when_group_commits_past_unread_record() {
+        let both = || reads(reads(started(), 0), 1);
+        assert!(both().groups(0, 1, vec![commit(2, "")]).verdict.is_ok());
+        assert!(both().groups(0, 1, vec![commit(3, "")]).verdict.is_err());
+        assert!(reads(started(), 1).groups(0, 1, vec![commit(2, "")]).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_at_end_when_record_was_never_read() {
+        let ends = |fixture: Fixture<GroupsSkipNothing>| {
+            let tag = RecordTag { writer: RecordTag::DRAIN_WRITER, operation: 0 };
+            let last =
+                ClientEvent::SendAcknowledged { to: named_partition(), tag, offset: Some(Offset(2)), safe: true };
+            fixture.client(last).end(&RunEnd { unsettled: None, drained: true })
+        };
+        assert!(ends(reads(reads(started(), 1), 0)).is_ok());
+        assert!(ends(reads(started(), 0)).is_err());
+        assert!(ends(reads(started(), 0).append(1, 1, 0, 7, AppendOrigin::Leader)).is_err());
+        let left = || MemberEvent {
+            member: member(1),
+            action: MemberAction::Revoked { partitions: vec![orders_name()], lost: false },
+        };
+        let late = || reads(started(), 0).member(left()).append(1, 1, 0, 7, AppendOrigin::Leader);
+        assert!(ends(late()).is_ok(), "the record arrived after the members had left");
+        assert!(ends(late().acknowledged(1, 1)).is_err());
+        let stopped = || MemberEvent { member: member(1), action: MemberAction::StoppedPolling };
+        let closing = || reads(started(), 0).member(stopped()).append(1, 1, 0, 7, AppendOrigin::Leader);
+        assert!(ends(closing()).is_ok() && ends(closing().acknowledged(1, 1)).is_err());
+        assert!(ends(reads(started(), 0).append(1, 1, 0, 7, AppendOrigin::Leader).member(stopped())).is_err());
+        let assigned = MemberAction::Assigned { id: "a".into(), generation: 2, partitions: vec![orders_name()] };
+        assert!(ends(late().member(MemberEvent { member: member(1), action: assigned })).is_err());
+    }
+
+    #[test]
+    fn group_may_stop_only_at_transaction_that_has_lost_its_marker() {
+        let open = || started().data(producer(1, 0));
+        let ended = open().marker(producer(1, 0), TransactionResult::Abort);
+        let lost = ended.truncate(1, 2, 1).elect_uncleanly(1, 1, 1).ledger;
+        assert!(is_hanging_at(&lost, orders(), Offset(0)));
+        assert!(!is_hanging_at(&lost, orders(), Offset(1)) && !is_hanging_at(&open().ledger, orders(), Offset(0)));
+    }
+
+    #[test]
+    fn check_allows_at_most_once_group_to_skip_records() {
+        let first = MemberEvent { member: member(1), action: MemberAction::CommitsFirst };
+        assert!(started().member(first).groups(0, 1, vec![commit(2, "")]).verdict.is_ok());
+        assert!(started().groups(0, 1, vec![commit(2, "")]).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_added_partition_is_never_read() {
+        let ends = |is_added: bool| {
+            let partition = PartitionIndex(1);
+            let added = partition_of(TopicPartition { partition, ..orders() }, &[1, 2, 3]);
+            let fixture = if is_added { started().record(added) } else { started() };
+            let to = NamedPartition { partition, ..named_partition() };
+            let tag = RecordTag { writer: RecordTag::DRAIN_WRITER, operation: 0 };
+            let last = ClientEvent::SendAcknowledged { to, tag, offset: Some(Offset(2)), safe: true };
+            fixture.client(last).end(&RunEnd { unsettled: None, drained: true })
+        };
+        assert!(ends(true).is_err());
+        assert!(ends(false).is_ok(), "the partition does not exist");
+    }
+}

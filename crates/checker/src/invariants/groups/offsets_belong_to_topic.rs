@@ -1,0 +1,170 @@
+//! Pure. Topic recreation: a committed offset that a member fetches belongs to the topic that currently has the name,
+//! so the group has read every record below it. An offset from an earlier topic of the same name would make the group
+//! skip records (`GroupCoordinatorService.onPartitionsDeleted`, KIP-848's topic ids).
+//!
+//! Exemptions:
+//!
+//! - The coordinator has not yet applied the topic's creation, or was replaced while the fetch was in flight.
+//! - The group's members commit before they process (at-most-once), so they commit records that they have not read.
+//! - A member committed its position in the earlier topic after the coordinator had learned of the new one.
+//!   OffsetCommit has no topic ids before version 10, so the coordinator cannot distinguish the two topics.
+
+use crate::{
+    event::{
+        GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use groups::record::CommittedOffset;
+use protocol::ids::BrokerId;
+use std::collections::BTreeMap;
+
+/// Detects offset fetches that return an offset of a deleted topic of the same name.
+#[derive(Default)]
+pub struct OffsetsBelongToTopic {
+    /// For each pending offset fetch, the coordinator and the requested partitions whose current topic it knows.
+    pending: BTreeMap<(GroupMember, u64), (BrokerId, Vec<NamedPartition>)>,
+}
+
+/// Returns the group's coordinator: the leader of its `__consumer_offsets` partition.
+fn coordinator(ledger: &Ledger, group: &str) -> Option<BrokerId> {
+    ledger.image.partition(ledger.groups.partition_for(group)?)?.leader
+}
+
+/// Resolves a partition name to the current topic, if that topic is in the broker's metadata.
+fn resolve(ledger: &Ledger, broker: BrokerId, tp: &PartitionName) -> Option<NamedPartition> {
+    let at = ledger.current_partition(&tp.topic, tp.partition)?;
+    ledger.image_of(broker).topic(at.topic_id).is_some().then_some(at)
+}
+
+impl Invariant for OffsetsBelongToTopic {
+    fn name(&self) -> &'static str {
+        "offsets_belong_to_topic"
+    }
+
+    fn description(&self) -> &'static str {
+        "58: fetched offsets belong to the topic that currently has the name"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::MEMBER
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
+        match action {
+            MemberAction::FetchInvoked { attempt, partitions } => {
+                if let Some(broker) = coordinator(ledger, &member.group) {
+                    let all = partitions.iter().filter_map(|tp| resolve(ledger, broker, tp)).collect();
+                    self.pending.insert((member.clone(), *attempt), (broker, all));
+                }
+            }
+            MemberAction::FetchCompleted { attempt, offsets } => {
+                let Some((broker, all)) = self.pending.remove(&(member.clone(), *attempt)) else { return Ok(()) };
+                if coordinator(ledger, &member.group) != Some(broker) {
+                    return Ok(());
+                }
+                for tp in all {
+                    let is_current = ledger.current_partition(&tp.topic, tp.partition).as_ref() == Some(&tp);
+                    let Some((offset, _)) = offsets.get(&tp.name()).filter(|_| is_current) else { continue };
+                    let is_of_new_topic =
+                        |commit: &CommittedOffset| commit.offset == *offset && commit.topic_id == Some(tp.topic_id);
+                    if ledger.group_read_same_name_topic(&member.group, &tp)
+                        && ledger
+                            .groups
+                            .commits(&member.group, &tp.name())
+                            .any(|(_, commit)| commit.is_some_and(is_of_new_topic))
+                    {
+                        continue;
+                    }
+                    if let Some(read) = ledger.group_read_offset(&member.group, &tp).filter(|read| read < offset) {
+                        return Err(format!(
+                            "{member} fetched offset {offset} for {tp}, but its group has read this topic only \
+                             up to {read}"
+                        ));
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClientEvent,
+        invariants::fixture::{Fixture, commit, member, named_partition, orders, orders_name, partition_of, tag},
+    };
+    use broker_event::ReplicaEvent;
+    use metadata::record::Record;
+    use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+    use uuid::Uuid;
+
+    /// The id of the recreated topic.
+    const RECREATED: TopicId = TopicId(Uuid::from_u128(8));
+    /// The group's `__consumer_offsets` partition.
+    const OFFSETS_TP: TopicPartition =
+        TopicPartition { topic_id: TopicId(Uuid::from_u128(9)), partition: PartitionIndex(0) };
+
+    /// A member has read two records of the topic and committed them.
+    fn committed(topic_id: TopicId) -> Fixture<OffsetsBelongToTopic> {
+        let fixture = Fixture::new(OffsetsBelongToTopic::default()).cluster();
+        let mut record = commit(2, "");
+        if let groups::record::Record::Offset { value: Some(value), .. } = &mut record {
+            value.topic_id = Some(topic_id);
+        }
+        let fixture =
+            fixture.record(Record::Topic { name: "__consumer_offsets".into(), topic_id: OFFSETS_TP.topic_id });
+        let reads = |fixture: Fixture<_>, offset| {
+            let (tag, reader) = (tag(offset as u64), member(1).reader);
+            fixture.client(ClientEvent::Polled { from: named_partition(), offset: Offset(offset), tag, reader })
+        };
+        let assigned = MemberAction::Assigned { id: "a".into(), generation: 1, partitions: vec![orders_name()] };
+        let fixture = fixture
+            .record(partition_of(OFFSETS_TP, &[1, 2, 3]))
+            .member(MemberEvent { member: member(1), action: assigned });
+        let written = ReplicaEvent::GroupsWritten {
+            partition: OFFSETS_TP,
+            leader_epoch: LeaderEpoch(0),
+            base_offset: Offset(0),
+            end: Offset(1),
+            records: vec![record].into(),
+        };
+        reads(reads(fixture, 0), 1).replica(1, written)
+    }
+
+    fn fetch_returns(fixture: Fixture<OffsetsBelongToTopic>, offset: i64) -> Result<(), String> {
+        let request = MemberAction::FetchInvoked { attempt: 0, partitions: vec![orders_name()] };
+        let offsets = [(orders_name(), (Offset(offset), String::new()))].into();
+        let response = MemberAction::FetchCompleted { attempt: 0, offsets };
+        let fixture = fixture.member(MemberEvent { member: member(2), action: request });
+        fixture.member(MemberEvent { member: member(2), action: response }).verdict
+    }
+
+    #[test]
+    fn check_fails_when_fetched_offset_exceeds_what_group_read() {
+        assert!(fetch_returns(committed(orders().topic_id), 2).is_ok());
+        assert!(fetch_returns(committed(orders().topic_id), 3).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_fetched_offset_belongs_to_deleted_topic() {
+        let recreated = |topic_id| {
+            let fixture = committed(topic_id).record(Record::RemoveTopic { topic_id: orders().topic_id });
+            let fixture = fixture.record(Record::Topic { name: "orders".into(), topic_id: RECREATED });
+            fixture.record(partition_of(TopicPartition { topic_id: RECREATED, ..orders() }, &[1, 2, 3]))
+        };
+        assert!(fetch_returns(recreated(orders().topic_id), 2).is_err());
+        assert!(fetch_returns(recreated(orders().topic_id), 0).is_ok());
+        assert!(fetch_returns(recreated(RECREATED), 2).is_ok(), "the member committed it to the new topic");
+    }
+}

@@ -1,0 +1,142 @@
+//! Pure. Coordinator failover: a group or transaction coordinator writes only in a leader epoch in which it has loaded
+//! all committed records of its partition (`CoordinatorRuntime.scheduleLoadOperation`).
+
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::{ReplicaEvent, TransactionEvent};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use std::collections::BTreeMap;
+
+/// Detects coordinators that load incompletely, or that write without loading.
+#[derive(Default)]
+pub struct OneCoordinator {
+    loaded: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    /// Each leader's latest epoch, and its log end offset when that epoch started.
+    epoch_starts: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
+}
+
+impl Invariant for OneCoordinator {
+    fn name(&self) -> &'static str {
+        "one_coordinator"
+    }
+
+    fn description(&self) -> &'static str {
+        "60: a coordinator writes only after it has loaded its whole partition in the current leader epoch"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader {
+                partition,
+                leader_epoch,
+                leader_epoch_start_offset,
+                ..
+            }) => {
+                self.epoch_starts.insert((broker, *partition), (*leader_epoch, *leader_epoch_start_offset));
+                Ok(())
+            }
+            AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. })
+            | AnyEvent::Coordinator(TransactionEvent::Loaded { partition, leader_epoch, end, .. }) => {
+                self.loaded.insert((broker, *partition), *leader_epoch);
+                if let Some((epoch, start)) = self.epoch_starts.get(&(broker, *partition))
+                    && epoch == leader_epoch
+                    && end < start
+                {
+                    return Err(format!("{broker} loaded {partition} up to {end}, but its log ended at {start}"));
+                }
+                let committed = ledger.committed.get(partition).map(|committed| committed.true_high_watermark);
+                // A stale leader loads only its local log, which is harmless because it cannot commit.
+                let is_superseded =
+                    ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
+                match committed.filter(|committed| committed > end && !is_superseded) {
+                    Some(committed) => {
+                        Err(format!("{broker} loaded {partition} up to {end}, but {committed} is committed"))
+                    }
+                    None => Ok(()),
+                }
+            }
+            AnyEvent::Replica(
+                ReplicaEvent::GroupsWritten { partition, leader_epoch, .. }
+                | ReplicaEvent::GroupOffsets { partition, leader_epoch, .. },
+            )
+            | AnyEvent::Coordinator(TransactionEvent::Written { partition, leader_epoch, .. }) => {
+                match self.loaded.get(&(broker, *partition)) {
+                    Some(loaded) if loaded == leader_epoch => Ok(()),
+                    Some(loaded) => {
+                        Err(format!("{broker} writes to {partition} in epoch {leader_epoch}, but loaded in {loaded}"))
+                    }
+                    None => Err(format!("{broker} writes to {partition} without loading it")),
+                }
+            }
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                self.loaded.retain(|(id, _), _| *id != BrokerId(*broker));
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, commit, elected, orders};
+    use groups::shard::{GroupCoordinatorConfig, GroupShard};
+    use protocol::ids::Offset;
+    use std::sync::Arc;
+
+    fn loaded(leader_epoch: i32, end: i64) -> ReplicaEvent {
+        ReplicaEvent::CoordinatorLoaded {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(leader_epoch),
+            end: Offset(end),
+            recorded: Arc::new(GroupShard::new(GroupCoordinatorConfig::default()).replayed_state()),
+        }
+    }
+
+    #[test]
+    fn check_fails_when_coordinator_writes_without_loading() {
+        let fixture = || Fixture::new(OneCoordinator::default()).cluster();
+        let read = || fixture().replica(1, loaded(1, 0));
+        assert!(read().groups(0, 1, vec![commit(5, "")]).verdict.is_ok());
+        assert!(fixture().groups(0, 1, vec![commit(5, "")]).verdict.is_err());
+        assert!(read().groups(0, 2, vec![commit(5, "")]).verdict.is_err());
+        assert!(read().stored_as("payments", None).verdict.is_err(), "another partition was loaded");
+        let restarted = read().inject(ClusterEvent::Started { broker: 1 });
+        assert!(restarted.groups(0, 1, vec![commit(5, "")]).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_load_stops_below_committed_offset() {
+        let written = || {
+            let one = Fixture::new(OneCoordinator::default()).cluster().replica(1, loaded(1, 0));
+            one.append(1, 0, 1, 1, storage::event::AppendOrigin::Leader).high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3])
+        };
+        assert!(written().replica(2, loaded(2, 1)).verdict.is_ok());
+        assert!(written().replica(2, loaded(2, 0)).verdict.is_err());
+        let succeeded = (0..3).fold(written(), |fixture, _| fixture.record(elected(3, None)));
+        assert!(succeeded.replica(2, loaded(2, 0)).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_load_stops_below_log_end_offset() {
+        let leads = || Fixture::new(OneCoordinator::default()).cluster().lead(2, 2, 5);
+        assert!(leads().replica(2, loaded(2, 5)).verdict.is_ok());
+        assert!(leads().replica(2, loaded(2, 4)).verdict.is_err());
+    }
+}

@@ -1,0 +1,258 @@
+//! Pure. Exclusive partition ownership: within a generation no two members consume the same partition, and a
+//! coordinator never assigns a partition before its previous owner has revoked it (violated for consumer groups by
+//! KAFKA-16147; Kafka's `ConsumerCoordinator` for classic groups).
+
+use crate::{
+    event::{
+        ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::{Exemption, Ledger},
+};
+use broker_event::ReplicaEvent;
+use groups::record::Record;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Detects partitions that two members of a group own at the same time.
+#[derive(Default)]
+pub struct OneOwner {
+    /// The member behind each reader id.
+    members: BTreeMap<u32, GroupMember>,
+    owned: BTreeMap<GroupMember, BTreeSet<PartitionName>>,
+    owners: BTreeMap<(String, i32), BTreeMap<PartitionName, GroupMember>>,
+    /// By member and generation: a partition that the member still owned when it was assigned to another member, and
+    /// that other member. The first member must not take part in that generation.
+    overtaken: BTreeMap<(GroupMember, i32), (PartitionName, GroupMember)>,
+    /// The member id and the time, in nanoseconds, of each member's last assignment.
+    joined: BTreeMap<GroupMember, (String, u64)>,
+}
+
+impl Invariant for OneOwner {
+    fn name(&self) -> &'static str {
+        "one_owner"
+    }
+
+    fn description(&self) -> &'static str {
+        "54: within a generation, each partition is consumed by at most one member"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::MEMBER | EventKinds::CLIENT
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, records, .. }) = observed.event
+        {
+            if !ledger.groups.is_latest(*partition, *leader_epoch) {
+                return Ok(());
+            }
+            let assignments = records.iter().filter(|record| matches!(record, Record::CurrentAssignment { .. }));
+            let groups: BTreeSet<&str> = assignments.map(|record| &**record.group()).collect();
+            // Generations restart when a group is deleted or migrates to the other protocol.
+            let is_tombstone = |record: &&Record| {
+                matches!(record, Record::ConsumerGroup { value: None, .. } | Record::ClassicGroup { value: None, .. })
+            };
+            for tombstone in records.iter().filter(is_tombstone) {
+                self.owners.retain(|(group, _), _| **group != **tombstone.group());
+            }
+            return groups.into_iter().try_for_each(|group| check_disjoint(ledger, group));
+        }
+        if let AnyEvent::Client(
+            ClientEvent::Polled { from, reader, .. } | ClientEvent::PolledForeign { from, reader, .. },
+        ) = observed.event
+        {
+            return self.check_poll(*reader, &from.name());
+        }
+        let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
+        self.members.entry(member.reader).or_insert_with(|| member.clone());
+        match action {
+            MemberAction::Assigned { id, generation, partitions } => {
+                self.joined.insert(member.clone(), (id.clone(), observed.at));
+                if let Some((tp, taker)) = self.overtaken.get(&(member.clone(), *generation)) {
+                    return Err(format!(
+                        "{member} is in generation {generation}, in which {taker} got {tp} before it was revoked"
+                    ));
+                }
+                let others = self.owned.iter().filter(|(other, _)| *other != member && other.group == member.group);
+                for (other, other_owned) in others {
+                    if let Some(tp) = partitions.iter().find(|tp| other_owned.contains(tp))
+                        && !self.may_have_missed_rebalance(ledger, other, observed.at)
+                    {
+                        self.overtaken.insert((other.clone(), *generation), (tp.clone(), member.clone()));
+                    }
+                }
+                let owned = self.owned.entry(member.clone()).or_default();
+                owned.extend(partitions.iter().cloned());
+                let owners = self.owners.entry((member.group.clone(), *generation)).or_default();
+                for tp in owned.iter() {
+                    let owner = owners.entry(tp.clone()).or_insert_with(|| member.clone());
+                    if owner != member {
+                        return Err(format!("{member} and {owner} both own {tp} in generation {generation}"));
+                    }
+                }
+            }
+            MemberAction::Revoked { partitions, lost } => {
+                // The member has learned that it was fenced. A static member stays in the generations that it misses,
+                // and rejoins the latest one.
+                if *lost {
+                    self.overtaken.retain(|(overtaken, _), _| overtaken != member);
+                }
+                let owned = self.owned.entry(member.clone()).or_default();
+                owned.retain(|tp| !partitions.contains(tp));
+            }
+            // A restarted static member gets its assignment back in the same generation (KIP-345).
+            MemberAction::Ended => {
+                self.owned.remove(member);
+                self.owners.values_mut().for_each(|owners| owners.retain(|_, owner| owner != member));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl OneOwner {
+    /// A static member that does not rejoin within the rebalance timeout stays in the group, while others get its
+    /// partitions (KIP-345, `GroupMetadataManager.completeClassicGroupJoin`).
+    fn may_have_missed_rebalance(&self, ledger: &Ledger, member: &GroupMember, now: u64) -> bool {
+        let Some((id, at)) = self.joined.get(member) else { return false };
+        let group = ledger.groups.classic(&member.group).next_back().and_then(|(_, group)| group);
+        let stored = group.and_then(|group| group.members.iter().find(|stored| *stored.member == **id));
+        stored.is_some_and(|stored| {
+            stored.instance.is_some()
+                && (now - at) / 1_000_000 >= stored.rebalance_timeout_ms as u64
+                && ledger.exempt(Exemption::MissedRebalance)
+        })
+    }
+
+    /// Checks that a group member consumes only partitions that it owns.
+    fn check_poll(&self, reader: u32, from: &PartitionName) -> Result<(), String> {
+        let Some(member) = self.members.get(&reader) else { return Ok(()) };
+        match self.owned.get(member) {
+            Some(owned) if owned.contains(from) => Ok(()),
+            _ => Err(format!("{member} consumes {from}, which it does not own")),
+        }
+    }
+}
+
+/// Checks that the coordinator's current assignments for a consumer group are disjoint.
+fn check_disjoint(ledger: &Ledger, group: &str) -> Result<(), String> {
+    let mut members = BTreeMap::new();
+    for (_, member, value) in ledger.groups.assignments(group) {
+        members.insert(member, value);
+    }
+    let mut owners = BTreeMap::new();
+    for (member, value) in members.into_iter().filter_map(|(member, value)| Some((member, value?))) {
+        for (topic, partitions) in value.assigned.iter().chain(&value.pending_revocation) {
+            for partition in partitions {
+                if let Some(other) = owners.insert((topic, partition), member) {
+                    return Err(format!(
+                        "the coordinator of {group} assigned {topic}-{partition} to both {member} and {other}"
+                    ));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, assignment, generation_with_member, member, orders_name};
+
+    fn assigned(reader: u32, generation: i32, partitions: Vec<PartitionName>) -> MemberEvent {
+        MemberEvent {
+            member: member(reader),
+            action: MemberAction::Assigned { id: String::new(), generation, partitions },
+        }
+    }
+
+    #[test]
+    fn check_fails_when_partition_has_two_owners_in_one_generation() {
+        let fixture = || Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()]));
+        assert!(fixture().member(assigned(2, 4, vec![orders_name()])).verdict.is_ok());
+        assert!(fixture().member(assigned(2, 3, vec![])).verdict.is_ok());
+        assert!(fixture().member(assigned(2, 3, vec![orders_name()])).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_partition_is_assigned_before_revocation() {
+        let fixture =
+            || Fixture::new(OneOwner::default()).cluster().groups(0, 1, vec![assignment("a", 3, &[0, 1], &[])]);
+        let revoking = || fixture().groups(1, 1, vec![assignment("a", 3, &[0], &[1])]);
+        assert!(revoking().groups(2, 1, vec![assignment("b", 4, &[1], &[])]).verdict.is_err());
+        let revoked = || revoking().groups(2, 1, vec![assignment("a", 4, &[0], &[])]);
+        assert!(revoked().groups(3, 1, vec![assignment("b", 4, &[1], &[])]).verdict.is_ok());
+        assert!(revoked().groups(3, 1, vec![assignment("b", 4, &[0], &[])]).verdict.is_err());
+        // The new coordinator never had the first assignment.
+        assert!(fixture().groups(0, 2, vec![assignment("b", 4, &[1], &[])]).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_ignores_assignment_from_stale_coordinator() {
+        let next = Fixture::new(OneOwner::default()).cluster().groups(0, 2, vec![assignment("a", 3, &[0, 1], &[])]);
+        let next = next.groups(1, 1, vec![assignment("b", 4, &[1], &[])]);
+        assert!(next.verdict.is_ok());
+        assert!(next.groups(1, 2, vec![assignment("b", 4, &[1], &[])]).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_member_takes_partition_that_another_still_owns() {
+        let revocation = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
+        let taken = Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()])).member(assigned(
+            2,
+            4,
+            vec![orders_name()],
+        ));
+        let revoked = taken.member(MemberEvent { member: member(1), action: revocation });
+        assert!(revoked.member(assigned(1, 4, vec![])).verdict.is_err());
+        let lost = MemberAction::Revoked { partitions: vec![orders_name()], lost: true };
+        let taken = Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()])).member(assigned(
+            2,
+            4,
+            vec![orders_name()],
+        ));
+        let lost = taken.member(MemberEvent { member: member(1), action: lost });
+        assert!(lost.member(assigned(1, 4, vec![])).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_allows_only_static_member_to_stay_after_missed_rebalance() {
+        let verdict = |instance: Option<&str>, seconds| {
+            let record = generation_with_member(4, "", instance);
+            let fixture =
+                Fixture::new(OneOwner::default()).cluster().member(assigned(1, 3, vec![orders_name()])).wait(seconds);
+            let taken = fixture.groups(0, 1, vec![record]).member(assigned(2, 4, vec![orders_name()]));
+            let action = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
+            taken.member(MemberEvent { member: member(1), action }).member(assigned(1, 4, vec![])).verdict
+        };
+        assert!(verdict(Some("a"), 6).is_ok());
+        assert!(verdict(Some("a"), 4).is_err());
+        assert!(verdict(None, 6).is_err());
+    }
+
+    #[test]
+    fn check_carries_retained_partitions_into_next_generation() {
+        let revocation = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
+        let fixture = || Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()]));
+        let keeps = fixture().member(assigned(1, 4, vec![])).member(assigned(2, 4, vec![orders_name()]));
+        assert!(keeps.verdict.is_err());
+        let revokes = fixture().member(MemberEvent { member: member(1), action: revocation });
+        assert!(revokes.member(assigned(1, 4, vec![])).member(assigned(2, 4, vec![orders_name()])).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_member_consumes_revoked_partition() {
+        let fixture = || Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()]));
+        assert!(fixture().polled(1, 0, member(1).reader).verdict.is_ok());
+        let revocation = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
+        let fixture = fixture().member(MemberEvent { member: member(1), action: revocation });
+        assert!(fixture.polled(1, 0, member(1).reader).verdict.is_err());
+    }
+}

@@ -1,0 +1,160 @@
+//! Pure. At-most-once delivery: if members commit records first and process them only after the commit succeeds, their
+//! group never processes a record twice while its committed offsets are retained (the counterpart of
+//! `groups_skip_nothing`).
+//!
+//! Commits have no sequence numbers. As in Kafka, one that arrives on a closed connection after the member's next commit
+//! moves the offset back, and the records in between may be processed again.
+
+use crate::{
+    event::{
+        ClientEvent, MemberAction, MemberEvent, NamedPartition,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::{Exemption, Ledger},
+};
+use broker_event::ReplicaEvent;
+use groups::record::{CommittedOffset, Record};
+use protocol::ids::{Offset, PartitionIndex};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+/// A group, a topic and a partition.
+type OffsetKey = (String, String, PartitionIndex);
+
+/// Detects records that an at-most-once group processes twice.
+#[derive(Default)]
+pub struct ProcessedOnce {
+    /// The group of each at-most-once member, by reader id.
+    groups: BTreeMap<u32, String>,
+    processed: BTreeMap<String, BTreeMap<NamedPartition, BTreeSet<Offset>>>,
+    /// The reader id, the attempt and the offset of the latest commit.
+    latest: BTreeMap<OffsetKey, (u32, u64, Offset)>,
+    /// The offsets over which late commits have moved a group back.
+    rewound: Vec<(OffsetKey, Range<Offset>)>,
+}
+
+impl ProcessedOnce {
+    /// A member that commits first waits for each result, so only the network can reorder its attempts.
+    fn written(&mut self, key: OffsetKey, value: &CommittedOffset) {
+        let Some((reader, attempt)) = value.metadata.split_once('.') else { return };
+        let (Ok(reader), Ok(attempt)) = (reader.parse(), attempt.parse()) else { return };
+        match self.latest.get(&key) {
+            Some(&(last_reader, last_attempt, end)) if last_reader == reader && attempt < last_attempt => {
+                self.rewound.push((key, value.offset..end));
+            }
+            _ => drop(self.latest.insert(key, (reader, attempt, value.offset))),
+        }
+    }
+}
+
+impl Invariant for ProcessedOnce {
+    fn name(&self) -> &'static str {
+        "processed_once"
+    }
+
+    fn description(&self) -> &'static str {
+        "71: a group that commits before it processes never processes a record twice"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Group
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::MEMBER
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Member(MemberEvent { member, action: MemberAction::CommitsFirst }) => {
+                self.groups.insert(member.reader, member.group.clone());
+            }
+            AnyEvent::Client(ClientEvent::Polled { from, offset, reader, .. }) => {
+                let Some(group) = self.groups.get(reader) else { return Ok(()) };
+                let processed = self.processed.entry(group.clone()).or_default();
+                let is_rewound = |((of, topic, partition), range): &(OffsetKey, Range<Offset>)| {
+                    (of, &**topic, *partition) == (group, &*from.topic, from.partition) && range.contains(offset)
+                };
+                // A member whose position was lost resets it.
+                let is_excused = || {
+                    ledger.excuses_offsets_from(from.by_id(), *offset)
+                        || self.rewound.iter().any(is_rewound) && ledger.exempt(Exemption::LateCommit)
+                };
+                if !processed.entry(from.clone()).or_default().insert(*offset) && !is_excused() {
+                    return Err(format!("{group} processes offset {offset} of {from} twice"));
+                }
+            }
+            AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, records, .. })
+                if ledger.groups.is_latest(*partition, *leader_epoch) =>
+            {
+                for record in records.iter() {
+                    if let Record::Offset { group, topic, partition, value: Some(value) } = record {
+                        self.written((group.to_string(), topic.to_string(), *partition), value);
+                    }
+                    if let Record::Offset { group, topic, partition, value: None } = record
+                        && let Some(processed) = self.processed.get_mut(&**group)
+                    {
+                        processed.retain(|at, _| (&*at.topic, at.partition) != (&**topic, *partition));
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, commit, member, named_partition, tag};
+
+    fn fixture(readers: &[u32]) -> Fixture<ProcessedOnce> {
+        let first = |fixture: Fixture<_>, number: &u32| {
+            fixture.member(MemberEvent { member: member(*number), action: MemberAction::CommitsFirst })
+        };
+        readers.iter().fold(Fixture::new(ProcessedOnce::default()).cluster(), first)
+    }
+
+    fn processes(fixture: Fixture<ProcessedOnce>, number: u32, offset: i64) -> Fixture<ProcessedOnce> {
+        let (offset, tag, reader) = (Offset(offset), tag(offset as u64), member(number).reader);
+        fixture.client(ClientEvent::Polled { from: named_partition(), offset, tag, reader })
+    }
+
+    #[test]
+    fn check_fails_when_record_is_processed_twice() {
+        assert!(processes(processes(fixture(&[1, 2]), 1, 4), 2, 5).verdict.is_ok());
+        assert!(processes(processes(fixture(&[1, 2]), 1, 4), 2, 4).verdict.is_err());
+        assert!(processes(processes(fixture(&[1]), 1, 4), 1, 4).verdict.is_err());
+        // At-least-once members may reprocess records.
+        assert!(processes(processes(fixture(&[]), 1, 4), 2, 4).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_allows_reprocessing_only_of_offsets_that_late_commit_has_rewound() {
+        let reprocess = |offset, attempt| {
+            let fixture = processes(fixture(&[1, 2]), 1, offset).groups(0, 0, vec![commit(9, "7.2")]);
+            processes(fixture.groups(1, 0, vec![commit(5, attempt)]), 2, offset).verdict
+        };
+        assert!(reprocess(5, "7.1").is_ok());
+        assert!(reprocess(4, "7.1").is_err());
+        assert!(reprocess(5, "7.3").is_err());
+    }
+
+    #[test]
+    fn check_allows_reprocessing_after_offset_is_removed() {
+        let Record::Offset { group, topic, partition, .. } = commit(5, "") else {
+            unreachable!("not an Offset record")
+        };
+        let tombstone = Record::Offset { group, topic, partition, value: None };
+        let reprocess = |tombstone_epoch| {
+            let fixture = processes(fixture(&[1, 2]), 1, 4).groups(0, 2, vec![commit(5, "")]);
+            processes(fixture.groups(1, tombstone_epoch, vec![tombstone.clone()]), 2, 4).verdict
+        };
+        assert!(reprocess(2).is_ok());
+        assert!(reprocess(1).is_err(), "the tombstone is from a stale coordinator");
+    }
+}

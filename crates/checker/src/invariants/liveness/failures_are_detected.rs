@@ -1,0 +1,126 @@
+//! Pure. Failure detection, counted from the failure: the controller fences a silent broker within
+//! `broker.session.timeout.ms`, and a leader removes a follower that has stopped fetching from the ISR within 1.5 times
+//! `replica.lag.time.max.ms`, as it checks every half of that time.
+//!
+//! Both need the quorum and the second needs the leader, so a deadline starts again when one of them is disturbed.
+
+use super::{Schedule, overdue};
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::collections::BTreeMap;
+
+/// Detects failed brokers and followers that the cluster keeps waiting for.
+#[derive(Default)]
+pub struct FailuresAreDetected {
+    schedule: Schedule,
+    /// The session timeout and the replica lag time, in nanoseconds.
+    timeouts: Option<(u64, u64)>,
+    /// The offset of each follower's last fetch, and since when the leader has had more records.
+    fetches: BTreeMap<(TopicPartition, BrokerId), (Offset, Option<u64>)>,
+}
+
+impl FailuresAreDetected {
+    fn check_followers(&mut self, ledger: &Ledger, lag: u64) -> Result<(), String> {
+        for ((tp, follower), (fetched, behind_since)) in &mut self.fetches {
+            let state = ledger.image.partition(*tp).filter(|state| state.isr.contains(follower));
+            let Some(leader) = state.and_then(|state| state.leader).filter(|leader| leader != follower) else {
+                continue;
+            };
+            if ledger.replica(leader, *tp).is_none_or(|replica| replica.log_end_offset <= *fetched) {
+                *behind_since = None;
+                continue;
+            }
+            let since = ledger.leading_since(leader, *tp).max(ledger.deciding_since(&[leader], *follower));
+            if let Some(late) = overdue(ledger, since.max(*behind_since.get_or_insert(ledger.now)), lag * 3 / 2) {
+                return Err(format!("{tp}: follower {follower} is still in the ISR, and has not fetched {late}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Invariant for FailuresAreDetected {
+    fn name(&self) -> &'static str {
+        "failures_are_detected"
+    }
+
+    fn description(&self) -> &'static str {
+        "143: a silent broker is fenced within its session timeout, and a stalled follower leaves the ISR in time"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::FETCHES | EventKinds::EXCHANGE
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. }) =
+            observed.event
+        {
+            self.fetches.insert((*partition, *follower), (*fetch_offset, None));
+        }
+        if !self.schedule.is_due(ledger) {
+            return Ok(());
+        }
+        let timeout = |name| ledger.health.timeout(name);
+        let read = || (timeout("broker.session.timeout.ms"), timeout("replica.lag.time.max.ms"));
+        let (session, lag) = *self.timeouts.get_or_insert_with(read);
+        for (id, _) in ledger.image.brokers().filter(|(_, broker)| !broker.fenced) {
+            let since = ledger.health.silent_since(id).max(ledger.deciding_since(&[], id));
+            if let Some(late) = overdue(ledger, since, session) {
+                return Err(format!("broker {id} is not fenced, and has been silent {late}"));
+            }
+        }
+        self.check_followers(ledger, lag)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, fetch, in_sync, orders},
+    };
+    use metadata::event::ControllerEvent;
+    use protocol::ids::{BrokerEpoch, LeaderEpoch};
+    use storage::event::AppendOrigin;
+
+    /// Follower 3 fetches once, and leader 1, which is also the active controller, then appends a record.
+    fn stalled() -> Fixture<FailuresAreDetected> {
+        let fixture = Fixture::new(FailuresAreDetected::default()).cluster().lead(1, 0, 0);
+        let fixture = fixture.observe(2, AnyEvent::Controller(&ControllerEvent::Voting));
+        let fixture = fixture.observe(1, AnyEvent::Controller(&ControllerEvent::Activated { term: 1 }));
+        let fetched = ReplicaEvent::FollowerFetched {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(0),
+            follower: BrokerId(3),
+            broker_epoch: BrokerEpoch(2),
+            fetch_offset: Offset(0),
+        };
+        after(fixture.replica(1, fetched).append(1, 0, 0, 0, AppendOrigin::Leader), 1)
+    }
+
+    fn after(fixture: Fixture<FailuresAreDetected>, seconds: u64) -> Fixture<FailuresAreDetected> {
+        fixture.wait(seconds).exchange(1, fetch(orders().topic_id))
+    }
+
+    #[test]
+    fn check_fails_when_stalled_follower_stays_in_isr() {
+        assert_eq!(after(stalled(), 5).verdict, Ok(()));
+        assert!(after(stalled(), 60).verdict.is_err());
+        assert_eq!(after(stalled().record(in_sync(&[1, 2])), 60).verdict, Ok(()));
+    }
+
+    #[test]
+    fn check_fails_when_dead_broker_stays_unfenced_while_quorum_decides() {
+        let crash = |fixture: Fixture<_>, broker| fixture.inject(ClusterEvent::Crashed { broker, power: true });
+        let dead = || crash(stalled().record(in_sync(&[1, 2])), 3);
+        assert!(after(dead(), 60).verdict.is_err());
+        assert_eq!(after(crash(dead(), 2), 60).verdict, Ok(()));
+    }
+}

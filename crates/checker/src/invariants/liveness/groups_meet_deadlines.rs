@@ -1,0 +1,170 @@
+//! Pure. The deadlines of a group, each counted from its cause while other faults go on:
+//!
+//! - The coordinator removes a silent member within its session timeout. A consumer group logs that. A classic group
+//!   does not, but it must no longer tell the other members of that generation that all is well.
+//! - It removes a member of a consumer group that does not revoke its partitions within the rebalance timeout.
+//! - It answers a JoinGroup or a SyncGroup within the rebalance timeout, whatever the other members do.
+
+use super::{Schedule, overdue};
+use crate::{
+    event::{
+        Exchange,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::{Exemption, GroupSessions, Ledger, MemberSession, NEVER},
+};
+use client::connection::RequestStage;
+use groups::{ids::MemberId, record::CurrentAssignmentValue};
+use protocol::{api, ids::BrokerId};
+use std::collections::BTreeMap;
+
+/// Detects members and rebalances that outlast their timeouts.
+#[derive(Default)]
+pub struct GroupsMeetDeadlines {
+    schedule: Schedule,
+    /// The committed assignment of each member of a consumer group, and when a check first saw it.
+    assignments: BTreeMap<(String, MemberId), (CurrentAssignmentValue, u64)>,
+    /// The number of JoinGroup and SyncGroup requests that each client has sent since it last got a response to one.
+    unanswered: BTreeMap<BrokerId, u32>,
+}
+
+/// Returns the time since which the coordinator of a group has been able to serve a client.
+fn serving_since(ledger: &Ledger, group: &str, client: Option<BrokerId>) -> u64 {
+    let Some(tp) = ledger.offsets_partition(group) else {
+        return NEVER;
+    };
+    let parties: Vec<BrokerId> =
+        ledger.image.partition(tp).and_then(|it| it.leader).into_iter().chain(client).collect();
+    ledger.committing_since(tp).max(ledger.health.calm_since(&parties))
+}
+
+/// Like [`serving_since`], for the broker that a client has asked. A former coordinator may not know that it is one
+/// for as long as any fault lasts.
+fn answering_since(ledger: &Ledger, group: &str, client: Option<BrokerId>, asked: BrokerId) -> u64 {
+    let coordinator = ledger.offsets_partition(group).and_then(|tp| ledger.image.partition(tp)?.leader);
+    let informed_since = if coordinator == Some(asked) { 0 } else { ledger.health.all_calm_since() };
+    serving_since(ledger, group, client).max(informed_since)
+}
+
+/// Like [`overdue`], unless the group has lost records.
+fn missed(ledger: &Ledger, group: &str, since: u64, timeout: u64) -> Option<String> {
+    let is_excused = || ledger.has_group_lost_state(group) && ledger.exempt(Exemption::LostGroupState);
+    overdue(ledger, since, timeout).filter(|_| !is_excused())
+}
+
+/// Returns how long a member may be silent. One that waits in a rebalance has its session restarted after each phase.
+fn silence_max(group: &GroupSessions, member: &MemberSession) -> u64 {
+    group.session_timeout + if member.is_waiting { 2 * group.rebalance_timeout } else { 0 }
+}
+
+impl GroupsMeetDeadlines {
+    fn check_consumer_groups(&mut self, ledger: &Ledger) -> Result<(), String> {
+        let before = std::mem::take(&mut self.assignments);
+        for (name, group) in &ledger.sessions.groups {
+            let committed = ledger.group_high_watermark(name);
+            let logged = ledger.groups.assignments(name).take_while(|(end, ..)| *end <= committed);
+            let latest: BTreeMap<_, _> = logged.map(|(_, id, current)| (id, current)).collect();
+            for (id, current) in latest.into_iter().filter_map(|(id, current)| Some((id, current?))) {
+                let key = (name.clone(), id.clone());
+                let seen_at = before.get(&key).filter(|(seen, _)| seen == current).map_or(ledger.now, |(_, at)| *at);
+                self.assignments.insert(key, (current.clone(), seen_at));
+                let Some(member) = group.members.get(&**id) else { continue };
+                let since = serving_since(ledger, name, member.client).max(seen_at);
+                if let Some(late) = missed(ledger, name, since.max(member.spoke_at), silence_max(group, member)) {
+                    return Err(format!("{id} is still a member of {name}, and has been silent {late}"));
+                }
+                // A classic member first has to rejoin and to sync, and has a timeout for each.
+                let is_revoking =
+                    member.joined.is_some() && current.pending_revocation.values().any(|it| !it.is_empty());
+                if is_revoking && let Some(late) = missed(ledger, name, since, group.rebalance_timeout) {
+                    return Err(format!("{id} is still a member of {name}, and has not revoked its partitions {late}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_rebalance(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Result<(), String> {
+        let unanswered = self.unanswered.entry(client).or_default();
+        if *exchange.stage() == RequestStage::Sent {
+            *unanswered += 1;
+            return Ok(());
+        }
+        // A request also waits for an abandoned one on its connection.
+        let was_alone = std::mem::take(unanswered) == 1;
+        let name = exchange.request().text("group_id");
+        let Some(group) = ledger.sessions.groups.get(name).filter(|_| was_alone) else { return Ok(()) };
+        // A broker that loses power drops the request without closing the connection, and the client times out.
+        if exchange.response().is_none() && ledger.health.calm_since(&[exchange.broker, client]) > exchange.sent_at {
+            return Ok(());
+        }
+        let since = answering_since(ledger, name, Some(client), exchange.broker).max(exchange.sent_at);
+        let late = missed(ledger, name, since, group.rebalance_timeout);
+        late.map_or(Ok(()), |late| Err(format!("{exchange} has waited for the rebalance of {name} {late}")))
+    }
+}
+
+/// Checks a Heartbeat without an error against the members of its generation.
+fn check_classic_group(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
+    let name = exchange.request().text("group_id");
+    let record = ledger.groups.classic(name).next_back().and_then(|(_, value)| value);
+    let record = record.filter(|record| Some(record.generation.0) == exchange.generation());
+    let Some((record, group)) = record.zip(ledger.sessions.groups.get(name)) else { return Ok(()) };
+    for id in record.members.iter().map(|member| &member.member) {
+        let Some(member) = group.members.get(&**id) else { continue };
+        // Each rebalance restarts the session of an absent static member.
+        let since = answering_since(ledger, name, member.client, exchange.broker);
+        let since = since.max(member.spoke_at).max(group.rebalanced_at);
+        let in_flight = ledger.now - exchange.sent_at;
+        if let Some(late) = missed(ledger, name, since, silence_max(group, member) + in_flight) {
+            return Err(format!("{name} is stable with {id}, which has been silent {late}"));
+        }
+    }
+    Ok(())
+}
+
+impl Invariant for GroupsMeetDeadlines {
+    fn name(&self) -> &'static str {
+        "groups_meet_deadlines"
+    }
+
+    fn description(&self) -> &'static str {
+        "145: a silent member is removed within its session timeout, and a rebalance ends within its timeout"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::EXCHANGE
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
+        if exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]) {
+            self.check_rebalance(ledger, observed.broker, exchange)?;
+        } else if exchange.is(&[api::HEARTBEAT]) && exchange.response().is_some_and(|it| it.number("error_code") == 0) {
+            check_classic_group(ledger, exchange)?;
+        }
+        if self.schedule.is_due(ledger) { self.check_consumer_groups(ledger) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, assignment, consumer_join, fetch, orders};
+    use protocol::topic_name::OFFSETS_TOPIC;
+
+    fn verdict(revoking: &[i32], seconds: u64) -> Result<(), String> {
+        let fixture = Fixture::new(GroupsMeetDeadlines::default()).coordinator(OFFSETS_TOPIC);
+        let fixture = fixture.groups(0, 0, vec![assignment("a", 1, &[], revoking)]);
+        let fixture = fixture.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).exchange(1, consumer_join(1));
+        fixture.wait(seconds).exchange(1, fetch(orders().topic_id)).verdict
+    }
+
+    #[test]
+    fn check_fails_when_member_outlasts_session_or_rebalance_timeout() {
+        assert_eq!(verdict(&[], 40), Ok(()));
+        assert!(verdict(&[], 60).is_err());
+        assert!(verdict(&[0], 40).is_err());
+    }
+}

@@ -1,0 +1,113 @@
+//! Pure. A log directory that hangs leaves its broker's registration within `gregor.log.dir.io.timeout.ms`, or the
+//! broker is fenced. `leader_has_directory` then requires other leaders. The deadline runs while the hang is the only
+//! fault on that broker, and the quorum can decide.
+
+use super::{Schedule, overdue};
+use crate::{
+    event::{
+        ClusterEvent, Impairment,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use protocol::ids::BrokerId;
+use std::collections::BTreeMap;
+
+/// Detects brokers that stay in service with a hung log directory.
+#[derive(Default)]
+pub struct HungDirectoriesFail {
+    schedule: Schedule,
+    /// The active faults, by id.
+    faults: BTreeMap<u32, ActiveFault>,
+    /// The time of the latest change to these, in nanoseconds.
+    changed_at: u64,
+}
+
+struct ActiveFault {
+    nodes: Vec<i32>,
+    /// For a hang, the number of log directories that the broker may keep.
+    directories_max: Option<usize>,
+}
+
+impl HungDirectoriesFail {
+    fn check_hang(&self, ledger: &Ledger, node: i32, directories_max: usize) -> Result<(), String> {
+        let id = BrokerId(node);
+        let has_other_fault = self.faults.values().filter(|fault| fault.nodes.contains(&node)).count() > 1;
+        let is_in_service =
+            ledger.image.broker(id).is_some_and(|it| !it.fenced && it.directories.len() > directories_max);
+        if has_other_fault || !is_in_service {
+            return Ok(());
+        }
+        let timeout =
+            ["gregor.log.dir.io.timeout.ms", "broker.session.timeout.ms"].map(|name| ledger.health.timeout(name));
+        match overdue(ledger, self.changed_at.max(ledger.deciding_since(&[], id)), timeout.iter().sum()) {
+            Some(late) => Err(format!("broker {id} still has a log directory that has hung {late}")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Invariant for HungDirectoriesFail {
+    fn name(&self) -> &'static str {
+        "hung_directories_fail"
+    }
+
+    fn description(&self) -> &'static str {
+        "146: a log directory that hangs fails within its timeout"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::SIMULATOR | EventKinds::FETCHES | EventKinds::EXCHANGE
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind, impairs, .. }) => {
+                let nodes = match impairs {
+                    Impairment::Nodes(nodes) | Impairment::Stale(nodes) => nodes.clone(),
+                    Impairment::Link(one, other) => vec![*one, *other],
+                };
+                let directories_max = ["disk-hang", "directory-hang"].iter().position(|hang| hang == kind);
+                self.faults.insert(*id, ActiveFault { nodes, directories_max });
+                self.changed_at = observed.at;
+            }
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) if self.faults.remove(id).is_some() => {
+                self.changed_at = observed.at;
+            }
+            _ => {}
+        }
+        if !self.schedule.is_due(ledger) {
+            return Ok(());
+        }
+        let mut hangs = self.faults.values().filter_map(|fault| Some((*fault.nodes.first()?, fault.directories_max?)));
+        hangs.try_for_each(|(node, directories_max)| self.check_hang(ledger, node, directories_max))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, fetch, orders, register};
+    use metadata::event::ControllerEvent;
+    use metadata::record::Record;
+    use protocol::ids::DirectoryId;
+
+    #[test]
+    fn check_fails_when_hung_directory_stays_registered() {
+        let verdict = |count: u128, seconds| {
+            let mut registration = register(3);
+            if let Record::RegisterBroker { directories, .. } = &mut registration {
+                directories.extend((1..=count).map(|id| DirectoryId(uuid::Uuid::from_u128(id << 64))));
+            }
+            let (kind, impairs) = ("directory-hang", Impairment::Nodes(vec![3]));
+            let fixture = Fixture::new(HungDirectoriesFail::default()).cluster().record(registration);
+            let fixture = fixture.observe(2, AnyEvent::Controller(&ControllerEvent::Voting));
+            let fixture = fixture.observe(1, AnyEvent::Controller(&ControllerEvent::Activated { term: 1 }));
+            let fixture = fixture.inject(ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs });
+            fixture.wait(seconds).exchange(1, fetch(orders().topic_id)).verdict
+        };
+        assert!(verdict(2, 300).is_err());
+        assert_eq!([verdict(2, 1), verdict(1, 300)], [Ok(()), Ok(())]);
+    }
+}

@@ -1,0 +1,484 @@
+//! Pure. Regardless of data loss elsewhere, no replica discards a committed record that its leader is missing, and log
+//! recovery never discards an intact record that no other replica has. This also holds beyond the fault budget: a
+//! record that some replicas lost must not be deleted on the others (KIP-966, "Unclean recovery").
+//!
+//! Removals that users requested are exempt: retention, deletion, compaction, and a manual unclean leader election,
+//! which discards the records that the elected replica is missing.
+
+use crate::{
+    event::{
+        ClusterEvent, DiskChange,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::{Batch, Exemption, Ledger},
+};
+use broker_event::ReplicaEvent;
+use metadata::record::LeaderRecoveryState;
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::LogEvent;
+
+/// The cause of a replica's data loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Loss {
+    /// Its disk was replaced.
+    Disk,
+    /// One of its log directories was lost.
+    Directory,
+    /// Its disk was restored from a backup.
+    Restore,
+    /// It lost power while it had unsynced records.
+    Power,
+    /// Its log was corrupted on disk, and recovery truncates the log there.
+    Corruption,
+}
+
+/// Detects truncations, recoveries and log deletions that destroy a surviving copy of a committed record.
+#[derive(Default)]
+pub struct CommittedCopiesSurvive {
+    /// The leader that each follower replicates from.
+    leaders: BTreeMap<(BrokerId, TopicPartition), BrokerId>,
+    losses: BTreeMap<(BrokerId, TopicPartition), Loss>,
+    /// The log end offset of the last uncleanly elected leader. Offsets from there on are reused, even if other
+    /// replicas have already deleted past them.
+    reused_from: BTreeMap<TopicPartition, Offset>,
+    /// The offset from which each replica has quarantined its log.
+    quarantined: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    /// Replicas whose disk has failed.
+    failed: BTreeSet<(BrokerId, TopicPartition)>,
+    /// Replicas that an unclean election did not wait for, and that have not rejoined the ISR since: their disk had
+    /// failed, an operator had unregistered their broker, or the configuration waits for no replica.
+    passed_over: BTreeSet<(BrokerId, TopicPartition)>,
+}
+
+/// Returns whether a replica has an intact copy of a committed batch.
+fn has_batch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
+    let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
+    let is_corrupt = ledger.is_corrupt_at(broker, tp, batch.base_offset);
+    held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch) && !is_corrupt
+}
+
+/// Returns whether a replica recovered a batch with intact records but a corrupt leader epoch, which the CRC does not
+/// cover. A follower that truncates there fetches the same records again.
+fn has_under_corrupt_epoch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
+    let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
+    held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch != batch.leader_epoch)
+        && ledger.is_corrupt_at(broker, tp, batch.base_offset)
+}
+
+/// Returns the committed batches that a replica has at or after `from`, excluding those removed by deletion or
+/// compaction.
+fn committed_batches(
+    ledger: &Ledger,
+    (broker, tp): (BrokerId, TopicPartition),
+    deleted: Offset,
+    from: Offset,
+) -> impl Iterator<Item = Batch> {
+    let kept = ledger.committed.get(&tp).map(|committed| committed.log.between(from.max(deleted), Offset(i64::MAX)));
+    let given_up = ledger.unrequested_loss(tp).iter().filter(move |batch| batch.base_offset >= from.max(deleted));
+    let is_compacted = move |batch: &&Batch| ledger.is_compacted_away(tp, batch);
+    let kept = kept
+        .into_iter()
+        .flatten()
+        .chain(given_up)
+        .filter(move |batch| !is_compacted(batch) && has_batch(ledger, broker, tp, batch));
+    kept.copied()
+}
+
+impl CommittedCopiesSurvive {
+    /// Returns the offset below which the current records have been deleted, taking reused offsets into account.
+    fn deleted(&self, ledger: &Ledger, tp: TopicPartition) -> Offset {
+        let deleted = ledger.deleted_below(tp);
+        self.reused_from.get(&tp).map_or(deleted, |reused| deleted.min(*reused))
+    }
+
+    /// Checks a follower that truncates its log at `from` to match its leader.
+    fn check_truncation(
+        &self,
+        ledger: &Ledger,
+        (broker, tp): (BrokerId, TopicPartition),
+        from: Offset,
+    ) -> Result<(), String> {
+        let current_leader = ledger.image.partition(tp).and_then(|state| state.leader);
+        let Some(leader) = self.leaders.get(&(broker, tp)).copied() else {
+            return Ok(());
+        };
+        // A follower of a stale leader may truncate records that the current leader has.
+        let is_missing = |batch: &Batch| {
+            !current_leader
+                .into_iter()
+                .chain([leader])
+                .any(|id| has_batch(ledger, id, tp, batch) || has_under_corrupt_epoch(ledger, id, tp, batch))
+        };
+        let deleted = self.deleted(ledger, tp);
+        let lost = committed_batches(ledger, (broker, tp), deleted, from).find(is_missing);
+        let Some(lost) = lost else { return Ok(()) };
+        // Records after a gap cannot be joined to the leader's log, so they are quarantined.
+        let is_quarantined = self.quarantined.get(&(broker, tp)).is_some_and(|from| *from <= lost.base_offset);
+        let has_gap = ledger.replica(broker, tp).is_some_and(|replica| !replica.missing.is_empty());
+        if is_quarantined
+            && (has_gap || self.passed_over.contains(&(broker, tp)))
+            && ledger.exempt(Exemption::QuarantinedCopy)
+        {
+            return Ok(());
+        }
+        let cause = match self.losses.get(&(leader, tp)) {
+            Some(Loss::Disk) => ", whose disk was replaced,",
+            Some(Loss::Directory) => ", which lost a log directory,",
+            Some(Loss::Restore) => ", whose disk was restored from a backup,",
+            Some(Loss::Power) => ", which lost power,",
+            Some(Loss::Corruption) => ", whose log was corrupted,",
+            None => "",
+        };
+        Err(format!(
+            "{tp}: broker {broker} deletes its copy of committed offset {}, which leader {leader}{cause} does not have",
+            lost.base_offset
+        ))
+    }
+
+    /// Checks a log recovery, which may have ended the log before synced records.
+    fn check_recovery(
+        &self,
+        ledger: &Ledger,
+        (broker, tp): (BrokerId, TopicPartition),
+        end: Offset,
+    ) -> Result<(), String> {
+        let Some(replica) = ledger.replica(broker, tp) else { return Ok(()) };
+        let is_only_copy = |batch: &Batch| {
+            batch.end() <= replica.synced
+                && !replica.found_corrupt.contains(&batch.base_offset)
+                && !ledger.nodes.keys().any(|id| *id != broker && has_batch(ledger, *id, tp, batch))
+        };
+        match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), end).find(is_only_copy) {
+            Some(lost) => Err(format!(
+                "{tp}: broker {broker} recovers its log up to {end} and discards committed offset {}, which is \
+                 intact and which no other replica has",
+                lost.base_offset
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the deletion of a whole replica: one that is corrupt, belongs to no topic, or could not be opened.
+    fn check_deletion(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
+        let Some(state) = ledger.image.partition(tp) else { return Ok(()) };
+        let is_unassigned = !state.replicas.contains(&broker);
+        // The intact records of a corrupt log can be recovered from its quarantined copy.
+        let is_kept = self.quarantined.get(&(broker, tp)) == Some(&Offset::ZERO)
+            && (is_unassigned || ledger.is_corrupt(broker, tp));
+        // Until an unclean election shows it, a former replica cannot know that the new ones have lost their data.
+        let is_unaware = is_unassigned && ledger.is_exposed(tp) && !ledger.has_loss(tp);
+        let is_only_copy =
+            |batch: &Batch| !ledger.nodes.keys().any(|id| *id != broker && has_batch(ledger, *id, tp, batch));
+        match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), Offset::ZERO).find(is_only_copy) {
+            Some(_) if is_kept && ledger.exempt(Exemption::QuarantinedCopy) => Ok(()),
+            Some(_) if is_unaware && ledger.exempt(Exemption::ExceededTolerance) => Ok(()),
+            Some(lost) => Err(format!(
+                "{tp}: broker {broker} deletes its log with committed offset {}, which no other replica has",
+                lost.base_offset
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Clears the exemptions of replicas in the ISR, and the partition's loss state once all replicas are in sync.
+    fn isr_changed(&mut self, ledger: &Ledger, tp: TopicPartition, isr: &BTreeSet<BrokerId>) {
+        self.passed_over.retain(|(broker, passed_over)| *passed_over != tp || !isr.contains(broker));
+        if ledger.image.partition(tp).is_some_and(|state| state.replicas.iter().all(|id| isr.contains(id))) {
+            self.losses.retain(|(_, lossy), _| *lossy != tp);
+        }
+    }
+
+    fn record_loss(&mut self, ledger: &Ledger, broker: BrokerId, loss: Loss) {
+        let replicas = ledger.nodes.get(&broker).into_iter().flat_map(|node| &node.replicas);
+        let lossy = replicas.filter(|(_, replica)| loss != Loss::Power || replica.log_end_offset > replica.synced);
+        self.losses.extend(lossy.map(|(tp, _)| ((broker, *tp), loss)));
+    }
+}
+
+impl Invariant for CommittedCopiesSurvive {
+    fn name(&self) -> &'static str {
+        "committed_copies_survive"
+    }
+
+    fn description(&self) -> &'static str {
+        "78: no surviving copy of a committed record is destroyed"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
+    }
+
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::SIMULATOR
+    }
+
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        match observed.event {
+            AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
+                self.check_truncation(ledger, (broker, *partition), *to)
+            }
+            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => {
+                self.check_truncation(ledger, (broker, *partition), Offset::ZERO)
+            }
+            AnyEvent::Log(LogEvent::Deleted { partition }) => self.check_deletion(ledger, (broker, *partition)),
+            AnyEvent::Log(LogEvent::Opened { partition, log_end_offset, .. }) => {
+                self.check_recovery(ledger, (broker, *partition), *log_end_offset)
+            }
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, power: true }) => {
+                self.record_loss(ledger, BrokerId(*broker), Loss::Power);
+                Ok(())
+            }
+            AnyEvent::Simulator(ClusterEvent::Corrupted { broker, partition, .. }) => {
+                self.losses.insert((BrokerId(*broker), *partition), Loss::Corruption);
+                Ok(())
+            }
+            AnyEvent::Simulator(ClusterEvent::DiskReplaced { broker }) => {
+                self.record_loss(ledger, BrokerId(*broker), Loss::Disk);
+                Ok(())
+            }
+            AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored }) => {
+                self.record_loss(ledger, BrokerId(*broker), Loss::Restore);
+                Ok(())
+            }
+            AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::DirectoryLost(lost) }) => {
+                self.losses.extend(lost.iter().map(|tp| ((BrokerId(*broker), *tp), Loss::Directory)));
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, leader: Some(leader), .. }) => {
+                self.leaders.insert((observed.broker, *partition), *leader);
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
+                self.leaders.remove(&(observed.broker, *partition));
+                let state = ledger.image.partition(*partition).map(|state| state.leader_recovery_state);
+                if state == Some(LeaderRecoveryState::Recovering) {
+                    self.reused_from.insert(*partition, *leader_epoch_start_offset);
+                    self.passed_over.extend(self.failed.iter().filter(|(_, failed)| failed == partition));
+                    let waits_for_none = ledger.permits_unclean_election(*partition);
+                    let ignored =
+                        ledger.nodes.keys().filter(|id| waits_for_none || ledger.image.broker(**id).is_none());
+                    self.passed_over.extend(ignored.map(|id| (*id, *partition)));
+                }
+                // Records that the new leader deleted as a follower also count as deleted.
+                if let (Some(reused), Some(replica)) =
+                    (self.reused_from.get_mut(partition), ledger.replica(observed.broker, *partition))
+                {
+                    *reused = (*reused).max(replica.log_start_offset);
+                }
+            }
+            AnyEvent::Replica(ReplicaEvent::Quarantined { partition, from }) => {
+                self.quarantined.insert((observed.broker, *partition), *from);
+            }
+            AnyEvent::Log(LogEvent::Failed { partition, .. }) => {
+                self.failed.insert((observed.broker, *partition));
+            }
+            AnyEvent::Log(LogEvent::Opened { partition, .. }) => {
+                self.quarantined.remove(&(observed.broker, *partition));
+                self.failed.remove(&(observed.broker, *partition));
+            }
+            AnyEvent::Replica(ReplicaEvent::Stopped { partition }) => {
+                self.leaders.remove(&(observed.broker, *partition));
+            }
+            // Records that the leader deletes count as deleted, regardless of the other replicas' log start offsets.
+            AnyEvent::Log(LogEvent::StartAdvanced { partition, to, .. }) => {
+                let leads =
+                    ledger.replica(observed.broker, *partition).is_some_and(|replica| replica.leading.is_some());
+                if let Some(reused) = self.reused_from.get_mut(partition).filter(|_| leads) {
+                    *reused = (*reused).max(*to);
+                }
+            }
+            AnyEvent::Replica(ReplicaEvent::IsrCommitted { partition, isr, .. }) => {
+                self.isr_changed(ledger, *partition, isr);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, elected, orders};
+    use protocol::ids::LeaderEpoch;
+    use storage::event::AppendOrigin;
+
+    /// Brokers 1 and 3 have two committed records, and broker 2 has none.
+    fn fixture() -> Fixture<CommittedCopiesSurvive> {
+        let fixture = Fixture::new(CommittedCopiesSurvive::default()).cluster();
+        let fixture = fixture.append(1, 0, 0, 7, AppendOrigin::Leader).append(1, 1, 0, 8, AppendOrigin::Leader);
+        let fixture = fixture.append(3, 0, 0, 7, AppendOrigin::Follower).append(3, 1, 0, 8, AppendOrigin::Follower);
+        fixture.high_watermark(1, 0, 2, &[1, 3], &[1, 3])
+    }
+
+    fn follows(fixture: Fixture<CommittedCopiesSurvive>, broker: i32, leader: i32) -> Fixture<CommittedCopiesSurvive> {
+        let event = ReplicaEvent::BecameFollower {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(1),
+            leader: Some(BrokerId(leader)),
+            log_end_offset: Offset(2),
+            high_watermark: Offset(2),
+        };
+        fixture.replica(broker, event)
+    }
+
+    #[test]
+    fn check_fails_when_follower_truncates_record_missing_on_leader() {
+        let truncates = |fixture| follows(fixture, 3, 2).truncate(3, 2, 1).verdict;
+        let incomplete = || fixture().append(2, 0, 0, 7, AppendOrigin::Follower);
+        assert!(truncates(incomplete().record(elected(2, None))).is_err());
+        assert!(truncates(incomplete()).is_ok(), "broker 1 is the current leader and has the record");
+        let complete = incomplete().append(2, 1, 0, 8, AppendOrigin::Follower).record(elected(2, None));
+        assert!(truncates(complete).is_ok());
+        let corrupt = |leader_epoch| {
+            let corrupted = ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(1) };
+            incomplete()
+                .append(2, 1, leader_epoch, 8, AppendOrigin::Follower)
+                .inject(corrupted)
+                .record(elected(2, None))
+        };
+        assert!(truncates(corrupt(1)).is_ok(), "only the batch's leader epoch is corrupt");
+        assert!(truncates(corrupt(0)).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_recovery_discards_only_intact_copy() {
+        let opens = |end| {
+            let synced = LogEvent::Synced { partition: orders(), up_to: Offset(2) };
+            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(end));
+            let opened = LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 };
+            let lost = ClusterEvent::DiskReplaced { broker: 3 };
+            fixture().log(1, synced).inject(lost).log(1, opened).verdict
+        };
+        assert!(opens(2).is_ok());
+        assert!(opens(1).is_err());
+    }
+
+    #[test]
+    fn recovery_may_discard_only_corrupt_batches_of_reported_gap() {
+        let opens = |corrupt, end| {
+            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(end));
+            fixture()
+                .log(1, LogEvent::Synced { partition, up_to: Offset(2) })
+                .inject(ClusterEvent::DiskReplaced { broker: 3 })
+                .inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(corrupt) })
+                .log(1, LogEvent::Missing { partition, from: log_end_offset, to: Offset(i64::MAX) })
+                .log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 })
+                .verdict
+        };
+        assert!(opens(1, 1).is_ok());
+        assert!(opens(0, 0).is_err());
+    }
+
+    #[test]
+    fn check_allows_truncation_after_manual_unclean_election() {
+        let elected = || fixture().append(2, 0, 0, 7, AppendOrigin::Follower).elect_uncleanly(2, 1, 1);
+        assert!(follows(elected(), 3, 2).truncate(3, 2, 1).verdict.is_ok());
+        assert!(follows(elected(), 3, 2).truncate(2, 1, 0).truncate(3, 2, 0).verdict.is_err(), "offset 0 was kept");
+    }
+
+    #[test]
+    fn check_fails_when_unassigned_replica_deletes_last_copy() {
+        let deleted = LogEvent::Deleted { partition: orders() };
+        let mut reassigned = elected(2, None);
+        if let metadata::record::Record::PartitionChange { replicas, .. } = &mut reassigned {
+            *replicas = Some([BrokerId(2)].into_iter().collect());
+        }
+        let moved = fixture().record(reassigned).log(3, deleted.clone());
+        assert!(moved.verdict.is_ok());
+        assert!(moved.log(1, deleted).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_follower_truncates_after_any_kind_of_leader_data_loss() {
+        let causes = [
+            ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(0) },
+            ClusterEvent::Crashed { broker: 2, power: true },
+            ClusterEvent::DiskReplaced { broker: 2 },
+        ];
+        for event in causes {
+            let fixture =
+                fixture().append(2, 0, 0, 7, AppendOrigin::Follower).append(2, 1, 0, 8, AppendOrigin::Follower);
+            let fixture = fixture.inject(event).truncate(2, 2, 0).record(elected(2, None));
+            assert!(follows(fixture, 3, 2).truncate(3, 2, 0).verdict.is_err());
+        }
+    }
+
+    #[test]
+    fn check_allows_deleting_only_copy_when_corrupt_and_quarantined() {
+        let deleted = |is_corrupt: bool, quarantined: bool| {
+            let mut fixture = fixture().log(3, LogEvent::Deleted { partition: orders() });
+            if is_corrupt {
+                fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) });
+            }
+            if quarantined {
+                fixture = fixture.replica(1, ReplicaEvent::Quarantined { partition: orders(), from: Offset::ZERO });
+            }
+            fixture.log(1, LogEvent::Deleted { partition: orders() }).verdict
+        };
+        assert!(deleted(true, true).is_ok());
+        assert!(deleted(true, false).is_err());
+        assert!(deleted(false, true).is_err());
+    }
+
+    #[test]
+    fn check_allows_truncation_when_replica_with_failed_disk_quarantines_records() {
+        let truncates = |has_failed: bool, is_quarantined: bool, isr: &[i32]| {
+            let mut fixture = fixture().append(2, 0, 0, 7, AppendOrigin::Follower);
+            if has_failed {
+                fixture = fixture.log(3, LogEvent::Failed { partition: orders(), writing: Offset(2) });
+            }
+            let recovering = Some(LeaderRecoveryState::Recovering);
+            let fixture = fixture.record(elected(2, recovering)).lead(2, 1, 1);
+            let committed = ReplicaEvent::IsrCommitted {
+                partition: orders(),
+                leader_epoch: protocol::ids::LeaderEpoch(1),
+                partition_epoch: protocol::ids::PartitionEpoch(2),
+                isr: isr.iter().copied().map(BrokerId).collect(),
+            };
+            let mut fixture = follows(fixture, 3, 2).replica(2, committed);
+            if is_quarantined {
+                fixture = fixture.replica(3, ReplicaEvent::Quarantined { partition: orders(), from: Offset(1) });
+            }
+            fixture.truncate(3, 2, 1).verdict
+        };
+        assert!(truncates(true, true, &[2]).is_ok());
+        assert!(truncates(true, false, &[2]).is_err());
+        assert!(truncates(false, true, &[2]).is_err());
+        assert!(truncates(true, true, &[2, 3]).is_err(), "broker 3 has rejoined the ISR");
+    }
+
+    #[test]
+    fn check_requires_quarantine_when_broker_was_unregistered_during_election() {
+        let returns = || {
+            let fixture = fixture().append(2, 0, 0, 7, AppendOrigin::Follower);
+            let broker_epoch = fixture.ledger.image.broker(BrokerId(3)).expect("broker 3 is registered").epoch;
+            let fixture =
+                fixture.record(metadata::record::Record::UnregisterBroker { broker_id: BrokerId(3), broker_epoch });
+            follows(fixture.record(elected(2, Some(LeaderRecoveryState::Recovering))).lead(2, 1, 1), 3, 2)
+        };
+        let quarantined = ReplicaEvent::Quarantined { partition: orders(), from: Offset(1) };
+        assert!(returns().replica(3, quarantined).truncate(3, 2, 1).verdict.is_ok());
+        assert!(returns().truncate(3, 2, 1).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_only_copy_is_deleted() {
+        let deleted = LogEvent::Deleted { partition: orders() };
+        let one_is_left = fixture().log(3, deleted.clone());
+        assert!(one_is_left.verdict.is_ok());
+        assert!(one_is_left.log(1, deleted).verdict.is_err());
+    }
+}

@@ -1,0 +1,158 @@
+//! Pure. A delayed produce completes by its timeout, regardless of the state of the ISR. No request is left in the
+//! purgatory (`DelayedProduce`).
+//!
+//! A broker is exempt in two cases: its process exited, which ends the request; or its process is paused, and then it
+//! must respond as soon as it resumes. No other fault exempts it, because a timeout needs neither a disk nor another
+//! node.
+
+use crate::{
+    event::{
+        ClusterEvent, Impairment,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How late a response may be on a slow CPU, in nanoseconds. It is shorter than the time that the client keeps waiting,
+/// because a disconnect would also end the wait.
+const SLACK: u64 = 210_000_000;
+/// The slowest simulated clock loses one second for this many seconds that it counts.
+const SLOWEST_CLOCK: u64 = 19;
+
+/// A delayed produce: its deadline, broker, partition, required offset, and a serial number that makes it unique.
+type Wait = (u64, BrokerId, TopicPartition, Offset, u64);
+
+/// Tracks delayed produce requests and checks their deadlines.
+#[derive(Default)]
+pub struct DelayedProducesComplete {
+    waiting: BTreeSet<Wait>,
+    serial: u64,
+    /// The paused nodes, by fault id.
+    paused: BTreeMap<u32, Vec<i32>>,
+}
+
+impl DelayedProducesComplete {
+    fn is_paused(&self, broker: BrokerId) -> bool {
+        self.paused.values().any(|nodes| nodes.contains(&broker.0))
+    }
+
+    fn forget(&mut self, node: i32) {
+        self.waiting.retain(|(_, broker, ..)| broker.0 != node);
+    }
+
+    /// Handles the end of a pause: deadlines that passed during the pause move to now, plus `SLACK`.
+    fn resume(&mut self, fault: u32, now: u64) {
+        let Some(nodes) = self.paused.remove(&fault) else { return };
+        let due = |(due, broker, partition, required, number): &Wait| {
+            let earliest = if nodes.contains(&broker.0) { now + SLACK } else { 0 };
+            ((*due).max(earliest), *broker, *partition, *required, *number)
+        };
+        self.waiting = self.waiting.iter().map(due).collect();
+    }
+}
+
+impl Invariant for DelayedProducesComplete {
+    fn name(&self) -> &'static str {
+        "delayed_produces_complete"
+    }
+
+    fn description(&self) -> &'static str {
+        "73: a produce request that waits for the ISR gets a response by its timeout"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::SIMULATOR
+    }
+
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::ALL
+    }
+
+    fn precheck(&mut self, _ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let mut overdue = self.waiting.iter().take_while(|(due, ..)| observed.at > *due);
+        match overdue.find(|(_, broker, ..)| !self.is_paused(*broker)) {
+            Some((_, broker, partition, required, _)) => Err(format!(
+                "{partition}: a produce request on broker {broker} still waits for offset {required} after its \
+                 timeout"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::ProduceDelayed { partition, required, within_ms }) => {
+                self.serial += 1;
+                let due = observed.at + within_ms * 1_000_000 * (SLOWEST_CLOCK + 1) / SLOWEST_CLOCK + SLACK;
+                self.waiting.insert((due, broker, *partition, *required, self.serial));
+            }
+            AnyEvent::Replica(ReplicaEvent::ProduceDelayEnded { partition, required }) => {
+                let same = |wait: &&Wait| (wait.1, wait.2, wait.3) == (broker, *partition, *required);
+                if let Some(wait) = self.waiting.iter().find(same).copied() {
+                    self.waiting.remove(&wait);
+                }
+            }
+            AnyEvent::Simulator(ClusterEvent::FaultBegan {
+                id,
+                kind: "pause",
+                impairs: Impairment::Nodes(nodes),
+                ..
+            }) => {
+                self.paused.insert(*id, nodes.clone());
+            }
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => self.resume(*id, observed.at),
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
+                self.forget(*broker)
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+
+    #[test]
+    fn check_fails_when_delayed_produce_outlives_its_timeout() {
+        let waits = || ReplicaEvent::ProduceDelayed { partition: orders(), required: Offset(4), within_ms: 3_000 };
+        let waited = || ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) };
+        let fixture = || Fixture::new(DelayedProducesComplete::default()).replica(1, waits());
+        assert!(fixture().wait(3).replica(1, waited()).wait(9).inject(ClusterEvent::Healed).verdict.is_ok());
+        assert!(fixture().wait(9).replica(1, waited()).verdict.is_err());
+        assert!(
+            fixture()
+                .inject(ClusterEvent::Crashed { broker: 1, power: false })
+                .wait(9)
+                .replica(2, waited())
+                .verdict
+                .is_ok()
+        );
+    }
+    #[test]
+    fn deadline_is_extended_only_while_broker_is_paused() {
+        let began =
+            |kind| ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![1]) };
+        let with_fault = |kind, seconds| {
+            let waits = ReplicaEvent::ProduceDelayed { partition: orders(), required: Offset(4), within_ms: 3_000 };
+            let fixture =
+                Fixture::new(DelayedProducesComplete::default()).replica(1, waits).inject(began(kind)).wait(9);
+            let fixture = fixture.inject(ClusterEvent::FaultEnded { id: 1, kind }).wait(seconds);
+            fixture.replica(1, ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) }).verdict
+        };
+        assert!(with_fault("pause", 0).is_ok());
+        assert!(with_fault("pause", 1).is_err());
+        assert!(with_fault("disk-slow", 0).is_err());
+    }
+}

@@ -1,0 +1,123 @@
+//! Pure. Epoch monotonicity: a partition's epochs never decrease, in the metadata or on a replica within one broker
+//! incarnation. The partition epoch increases by one with each change, the leader epoch increases with each new leader,
+//! and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
+
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use metadata::record::Record;
+use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
+use std::collections::BTreeMap;
+
+/// Checks leader epochs and partition epochs in metadata records and in replica state changes.
+#[derive(Default)]
+pub struct EpochsAdvance {
+    on_replica: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    leaders: BTreeMap<(TopicPartition, LeaderEpoch), BrokerId>,
+}
+
+impl EpochsAdvance {
+    fn check_replica(
+        &mut self,
+        broker: BrokerId,
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), String> {
+        match self.on_replica.insert((broker, partition), leader_epoch) {
+            Some(before) if before > leader_epoch => {
+                Err(format!("{partition}: leader epoch decreased from {before} to {leader_epoch} on broker {broker}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_record(ledger: &Ledger) -> Result<(), String> {
+        let Some((offset, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
+            return Ok(());
+        };
+        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+        let (Some(before), Some(after)) = (before.partition(tp), ledger.image.partition(tp)) else {
+            return Err(format!("metadata offset {offset} changes {tp}, which does not exist"));
+        };
+        if after.partition_epoch != before.partition_epoch.next() {
+            return Err(format!(
+                "{tp}: partition epoch went from {} to {} at metadata offset {offset}",
+                before.partition_epoch, after.partition_epoch
+            ));
+        }
+        let bumped = after.leader_epoch == before.leader_epoch.next();
+        let kept = after.leader_epoch == before.leader_epoch;
+        if !bumped && (!kept || before.leader != after.leader) {
+            return Err(format!(
+                "{tp}: leader {:?} epoch {} became leader {:?} epoch {} at metadata offset {offset}",
+                before.leader, before.leader_epoch, after.leader, after.leader_epoch
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Invariant for EpochsAdvance {
+    fn name(&self) -> &'static str {
+        "epochs_advance"
+    }
+
+    fn description(&self) -> &'static str {
+        "6: the partition epoch increases by one with each change, and the leader epoch with each new leader"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                self.on_replica.retain(|(id, _), _| *id != BrokerId(*broker));
+                Ok(())
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, leader_epoch, .. }) => {
+                self.check_replica(observed.broker, *partition, *leader_epoch)
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) => {
+                let first = *self.leaders.entry((*partition, *leader_epoch)).or_insert(observed.broker);
+                if first != observed.broker {
+                    let second = observed.broker;
+                    return Err(format!(
+                        "{partition}: brokers {first} and {second} both lead in leader epoch {leader_epoch}"
+                    ));
+                }
+                self.check_replica(observed.broker, *partition, *leader_epoch)
+            }
+            _ => Self::check_record(ledger),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::Fixture;
+
+    #[test]
+    fn check_fails_when_leader_epoch_decreases() {
+        let fixture = || Fixture::new(EpochsAdvance::default()).cluster().lead(1, 3, 0);
+        assert!(fixture().lead(1, 4, 0).verdict.is_ok());
+        assert!(fixture().lead(1, 2, 0).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_leader_epoch_has_two_leaders() {
+        assert!(Fixture::new(EpochsAdvance::default()).lead(1, 3, 0).lead(2, 3, 0).verdict.is_err());
+    }
+}

@@ -1,0 +1,141 @@
+//! Pure. After a follower has truncated to the divergence point and resumed fetching, its whole log is a prefix of the
+//! leader's log (KIP-101, KIP-279).
+//!
+//! The whole log is compared at the follower's first append in a leader epoch. After that, only each new batch is
+//! compared.
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::{Invariant, Reliance},
+    ledger::{Batch, Exemption, Ledger},
+};
+use broker_event::ReplicaEvent;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use std::collections::BTreeMap;
+use storage::event::{AppendOrigin, LogEvent};
+
+/// A follower's leader and leader epoch, and the offset up to which their logs have been compared.
+struct FollowerState {
+    leader: BrokerId,
+    leader_epoch: LeaderEpoch,
+    compared_to: Offset,
+}
+
+/// Compares a follower's log with its leader's on every follower append.
+#[derive(Default)]
+pub struct FollowerLogIsLeaderPrefix {
+    following: BTreeMap<(BrokerId, TopicPartition), FollowerState>,
+}
+
+impl Invariant for FollowerLogIsLeaderPrefix {
+    fn name(&self) -> &'static str {
+        "follower_log_is_leader_prefix"
+    }
+
+    fn description(&self) -> &'static str {
+        "18: when a follower appends, its log is a prefix of its leader's log"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaBatches
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let follower = observed.broker;
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, leader_epoch, leader, .. }) => {
+                let key = (follower, *partition);
+                match leader {
+                    Some(leader) => {
+                        let (leader, leader_epoch) = (*leader, *leader_epoch);
+                        self.following.insert(key, FollowerState { leader, leader_epoch, compared_to: Offset::ZERO });
+                    }
+                    None => drop(self.following.remove(&key)),
+                }
+                Ok(())
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. } | ReplicaEvent::Stopped { partition }) => {
+                self.following.remove(&(follower, *partition));
+                Ok(())
+            }
+            AnyEvent::Log(LogEvent::Truncated { partition, to: end, .. })
+            | AnyEvent::Log(LogEvent::Restarted { partition, at: end })
+            | AnyEvent::Log(LogEvent::Opened { partition, log_end_offset: end, .. }) => {
+                if let Some(following) = self.following.get_mut(&(follower, *partition)) {
+                    following.compared_to = following.compared_to.min(*end);
+                }
+                Ok(())
+            }
+            AnyEvent::Log(LogEvent::Appended { partition, last_offset, origin: AppendOrigin::Follower, .. }) => {
+                let Some(following) = self.following.get_mut(&(follower, *partition)) else { return Ok(()) };
+                let (from, to) = (following.compared_to, last_offset.plus(1));
+                // A former leader may have truncated its log since it sent the fetch response.
+                let leader = ledger.replica(following.leader, *partition);
+                let Some(leader) = leader.filter(|leader| leader.leading == Some(following.leader_epoch)) else {
+                    return Ok(());
+                };
+                let Some(local) = ledger.replica(follower, *partition) else { return Ok(()) };
+                let from = from.max(leader.log_start_offset).max(local.log_start_offset);
+                for batch in local.log.between(from, to) {
+                    let same = |held: &Batch| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch;
+                    // The leader may be missing a batch that compaction removed completely.
+                    // A follower also keeps its copy of a batch that the leader has lost in a gap.
+                    let (tp, at) = (*partition, batch.base_offset);
+                    let is_in_gap = || {
+                        let is_lost = leader.missing.iter().any(|(from, to)| (*from..*to).contains(&at))
+                            || ledger.is_lost(tp, at)
+                            || ledger.is_in_uncommitted_gap(tp, at);
+                        is_lost && leader.log.containing(at).is_none() && ledger.exempt(Exemption::GapInLog)
+                    };
+                    let is_removed = || ledger.is_compacted_away(tp, batch) || is_in_gap();
+                    if !leader.log.at(batch.base_offset).map_or_else(is_removed, same) {
+                        return Err(format!(
+                            "{partition}: follower {follower} appends up to {to} and has batch {:08x} of leader \
+                             epoch {} at offset {}, which its leader {} does not have",
+                            batch.crc, batch.leader_epoch, batch.base_offset, following.leader
+                        ));
+                    }
+                }
+                following.compared_to = to;
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+
+    /// Follower 2 has a divergent batch at offset 1, optionally truncates its log, and appends offset 2 from leader 1.
+    fn run(truncate_to: Option<i64>) -> Result<(), String> {
+        let follows = ReplicaEvent::BecameFollower {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(2),
+            leader: Some(BrokerId(1)),
+            log_end_offset: Offset(2),
+            high_watermark: Offset(1),
+        };
+        let mut run = Fixture::new(FollowerLogIsLeaderPrefix::default());
+        run = run.append(1, 0, 0, 9, AppendOrigin::Leader).append(2, 0, 0, 9, AppendOrigin::Follower);
+        run = run.append(2, 1, 1, 7, AppendOrigin::Leader);
+        run = run.append(1, 1, 0, 8, AppendOrigin::Leader).append(1, 2, 0, 6, AppendOrigin::Leader);
+        run = run.lead(1, 2, 3).replica(2, follows);
+        if let Some(truncate_to) = truncate_to {
+            run = run.truncate(2, 2, truncate_to).append(2, 1, 0, 8, AppendOrigin::Follower);
+        }
+        run.append(2, 2, 0, 6, AppendOrigin::Follower).verdict
+    }
+
+    #[test]
+    fn check_fails_when_follower_appends_after_divergent_batch() {
+        assert!(run(Some(1)).is_ok());
+        assert!(run(None).is_err());
+    }
+}

@@ -1,0 +1,234 @@
+//! Pure. A leader's high watermark is at most the actual log end offset of every replica in the maximal ISR, does not
+//! advance while the ISR is below `min.insync.replicas`, never decreases within a leader epoch, and lies within the log
+//! (KIP-966, KAFKA-15583).
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use std::collections::BTreeMap;
+
+/// Checks every high watermark update against the replicas' logs and the ISR size.
+#[derive(Default)]
+pub struct HighWatermarkIsCovered {
+    last: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
+}
+
+impl Invariant for HighWatermarkIsCovered {
+    fn name(&self) -> &'static str {
+        "high_watermark_is_covered"
+    }
+
+    fn description(&self) -> &'static str {
+        "15: all ISR members have the records below the high watermark, which does not advance under min ISR"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, high_watermark, .. }) => {
+                self.last.insert((broker, *partition), (*leader_epoch, *high_watermark));
+                within_log(ledger, broker, *partition, *high_watermark)
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, high_watermark, .. }) => {
+                self.last.remove(&(broker, *partition));
+                within_log(ledger, broker, *partition, *high_watermark)
+            }
+            AnyEvent::Replica(ReplicaEvent::HighWatermark {
+                partition,
+                leader_epoch,
+                leading: true,
+                high_watermark,
+                log_end_offset,
+                isr,
+                maximal_isr,
+                effective_min_isr,
+            }) => {
+                if high_watermark > log_end_offset {
+                    return Err(format!(
+                        "{partition}: high watermark {high_watermark} of leader {broker} is beyond its log end {log_end_offset}"
+                    ));
+                }
+                let last = self.last.insert((broker, *partition), (*leader_epoch, *high_watermark));
+                if let Some((epoch, before)) = last
+                    && epoch == *leader_epoch
+                    && before > *high_watermark
+                {
+                    return Err(format!(
+                        "{partition}: high watermark decreased from {before} to {high_watermark} on {broker}"
+                    ));
+                }
+                let min_isr = ledger.min_isr_lower_bound(*partition);
+                if *effective_min_isr < min_isr {
+                    return Err(format!(
+                        "{partition}: leader {broker} uses min ISR {effective_min_isr}, but the topic needs {min_isr}"
+                    ));
+                }
+                if isr.len() < *effective_min_isr {
+                    return Err(format!(
+                        "{partition}: high watermark advanced to {high_watermark} with ISR {isr:?}, below min \
+                         ISR {effective_min_isr}"
+                    ));
+                }
+                let others = maximal_isr.iter().filter(|member| **member != broker && ledger.is_current(**member));
+                for member in others.filter(|member| !ledger.has_stale_follower_epoch(broker, *partition, **member)) {
+                    let Some(replica) = ledger.replica(*member, *partition) else { continue };
+                    if replica.log_end_offset < *high_watermark {
+                        return Err(format!(
+                            "{partition}: leader {broker} has high watermark {high_watermark}, but {member} \
+                             ends at {}",
+                            replica.log_end_offset
+                        ));
+                    }
+                }
+                Ok(())
+            }
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: false, high_watermark, .. }) => {
+                within_log(ledger, broker, *partition, *high_watermark)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn within_log(
+    ledger: &Ledger,
+    broker: BrokerId,
+    partition: TopicPartition,
+    high_watermark: Offset,
+) -> Result<(), String> {
+    match ledger.replica(broker, partition) {
+        Some(replica) if high_watermark > replica.log_end_offset => Err(format!(
+            "{partition}: high watermark {high_watermark} on broker {broker}, whose log ends at {}",
+            replica.log_end_offset
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders, partition_of};
+    use metadata::record::{ConfigResource, Record};
+    use protocol::ids::{BrokerEpoch, PartitionEpoch, TopicId};
+    use std::collections::BTreeSet;
+    use storage::event::{AppendOrigin, LogEvent};
+    use uuid::Uuid;
+
+    fn fixture() -> Fixture<HighWatermarkIsCovered> {
+        let fixture = Fixture::new(HighWatermarkIsCovered::default()).cluster();
+        (1..=3).fold(fixture, |fixture, broker| fixture.append(broker, 0, 0, 9, AppendOrigin::Follower))
+    }
+
+    #[test]
+    fn check_fails_when_high_watermark_exceeds_follower_log_end() {
+        assert!(fixture().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok());
+        assert!(fixture().truncate(3, 1, 0).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+    }
+
+    fn fetched(broker_epoch: i64, fetch_offset: i64) -> ReplicaEvent {
+        ReplicaEvent::FollowerFetched {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(0),
+            follower: BrokerId(3),
+            broker_epoch: BrokerEpoch(broker_epoch),
+            fetch_offset: Offset(fetch_offset),
+        }
+    }
+
+    #[test]
+    fn check_ignores_follower_that_last_fetched_under_old_broker_epoch() {
+        let fixture = |epoch| fixture().replica(1, fetched(epoch, 1)).truncate(3, 1, 0);
+        assert!(fixture(2).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+        assert!(fixture(1).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_ignores_log_deleted_by_reassignment_that_leader_has_not_seen() {
+        let lead = ReplicaEvent::BecameLeader {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
+            isr: [1, 2, 3].map(BrokerId).into(),
+            leader_epoch_start_offset: Offset(0),
+            producers: Vec::new(),
+            high_watermark: Offset(0),
+        };
+        let reassigned = |replicas: &[i32]| Record::PartitionChange {
+            topic_id: orders().topic_id,
+            partition: orders().partition,
+            replicas: Some(replicas.iter().copied().map(BrokerId).collect()),
+            isr: None,
+            elr: None,
+            last_known_elr: None,
+            leader: None,
+            leader_recovery_state: None,
+            adding_replicas: None,
+            removing_replicas: None,
+        };
+        // Broker 3 deletes its log and starts an empty one. The leader then handles these fetches.
+        let passes = |replicas: &[i32], fetch_offsets: &[i64]| {
+            let fixture = fixture().replica(1, lead.clone()).record(reassigned(replicas));
+            let fixture = fixture.log(3, LogEvent::Deleted { partition: orders() }).record(reassigned(&[1, 2, 3]));
+            let fixture = fixture.append(3, 0, 0, 9, AppendOrigin::Follower).truncate(3, 1, 0);
+            let fixture = fetch_offsets.iter().fold(fixture, |fixture, offset| fixture.replica(1, fetched(2, *offset)));
+            fixture.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_ok()
+        };
+        assert!(passes(&[1, 2], &[]));
+        assert!(passes(&[1, 2], &[1]), "the fetch came from the deleted log");
+        assert!(!passes(&[1, 2], &[0, 1]), "the leader has heard from the new log");
+        assert!(!passes(&[1, 2, 3], &[]) && !passes(&[1, 2, 3], &[1]), "the replica was never removed");
+    }
+
+    #[test]
+    fn check_fails_when_high_watermark_advances_under_min_isr() {
+        assert!(fixture().high_watermark(1, 0, 1, &[1], &[1]).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_high_watermark_decreases() {
+        let fixture = fixture().high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]);
+        assert!(fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_follower_high_watermark_exceeds_its_log_end() {
+        assert!(fixture().follower_high_watermark(2, 0, 1).verdict.is_ok());
+        assert!(fixture().follower_high_watermark(2, 0, 2).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_leader_uses_lower_min_isr_than_topic() {
+        let verdict = |min_isr: &str, replicas: &[i32], alone: bool| {
+            let in_sync: BTreeSet<_> = if alone { &[1] } else { replicas }.iter().copied().map(BrokerId).collect();
+            let other = TopicPartition { topic_id: TopicId(Uuid::from_u128(77)), ..orders() };
+            let topic = Record::Topic { name: "other".into(), topic_id: other.topic_id };
+            let (resource, name) = (ConfigResource::Topic("other".into()), "min.insync.replicas".into());
+            let config = Record::Config { resource, name, value: Some(min_isr.into()) };
+            let fixture = Fixture::new(HighWatermarkIsCovered::default()).cluster().record(topic).record(config);
+            let advanced = ReplicaEvent::HighWatermark {
+                partition: other,
+                leader_epoch: LeaderEpoch(0),
+                leading: true,
+                high_watermark: Offset(0),
+                log_end_offset: Offset(0),
+                isr: in_sync.clone(),
+                maximal_isr: in_sync.clone(),
+                effective_min_isr: in_sync.len().min(2),
+            };
+            fixture.record(partition_of(other, replicas)).replica(1, advanced).verdict
+        };
+        assert!(verdict("2", &[1, 2, 3], false).is_ok());
+        assert!(verdict("3", &[1, 2, 3], false).is_err());
+        assert!(verdict("2", &[1, 2, 3], true).is_err(), "only the leader is in the ISR");
+        assert!(verdict("2", &[1], true).is_ok(), "the partition has one replica");
+    }
+}

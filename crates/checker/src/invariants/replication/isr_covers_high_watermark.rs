@@ -1,0 +1,109 @@
+//! Pure. Leader candidate completeness: every replica in the controller's ISR or ELR that runs under its registered
+//! broker epoch has all committed records (KIP-966; KIP-497, KIP-903).
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use metadata::record::Record;
+use protocol::ids::{BrokerId, TopicPartition};
+
+/// Detects ISR and ELR members that are missing committed records.
+pub struct IsrCoversHighWatermark;
+
+impl IsrCoversHighWatermark {
+    fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Result<(), String> {
+        let Some(state) = ledger.image.partition(partition) else { return Ok(()) };
+        // The loss is known only when the new leader starts.
+        if ledger.is_exposed(partition) && !ledger.has_leader_started(partition) {
+            return Ok(());
+        }
+        // A replica in an offline log directory cannot be elected, although the directory may return with its data.
+        let members = state.isr.iter().chain(&state.elr).copied();
+        let candidates: Vec<BrokerId> = members.filter(|member| ledger.image.is_online(state, *member)).collect();
+        let Some(to) = ledger.committed.get(&partition).map(|committed| committed.true_high_watermark) else {
+            return Ok(());
+        };
+        for candidate in candidates.into_iter().filter(|candidate| ledger.is_current(*candidate)).collect::<Vec<_>>() {
+            if ledger.replica(candidate, partition).is_none() {
+                // A replica needs no log if the partition is empty or all of its records were deleted.
+                if to <= ledger.deleted_below(partition) {
+                    continue;
+                }
+                return Err(format!(
+                    "{partition}: broker {candidate} is electable at committed offset {to}, but has no log"
+                ));
+            }
+            ledger.matches_committed(candidate, partition, to).map_err(|difference| {
+                format!("{partition}: broker {candidate} is electable at committed offset {to}, but holds {difference}")
+            })?;
+        }
+        Ok(())
+    }
+}
+
+impl Invariant for IsrCoversHighWatermark {
+    fn name(&self) -> &'static str {
+        "isr_covers_high_watermark"
+    }
+
+    fn description(&self) -> &'static str {
+        "11: every replica in the ISR or ELR has all records below the high watermark"
+    }
+
+    fn holds_after_quorum_restore(&self) -> bool {
+        false
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: true, .. }) = observed.event {
+            return Self::candidates(ledger, *partition);
+        }
+        if let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.new_record {
+            let partition = TopicPartition { topic_id: *topic_id, partition: *partition };
+            return Self::candidates(ledger, partition);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::Fixture;
+    use storage::event::AppendOrigin;
+
+    #[test]
+    fn check_fails_when_isr_member_is_missing_committed_record() {
+        let fixture = || {
+            Fixture::new(IsrCoversHighWatermark).cluster().append(1, 0, 0, 9, AppendOrigin::Leader).append(
+                2,
+                0,
+                0,
+                9,
+                AppendOrigin::Follower,
+            )
+        };
+        let complete =
+            fixture().append(3, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]);
+        assert!(complete.verdict.is_ok());
+        let behind = fixture().append(3, 0, 0, 9, AppendOrigin::Follower).truncate(3, 1, 0);
+        assert!(behind.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_isr_member_has_no_log() {
+        let commits = |to| {
+            let fixture = Fixture::new(IsrCoversHighWatermark).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+            fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, to, &[1, 2], &[1, 2]).verdict
+        };
+        assert!(commits(0).is_ok());
+        assert!(commits(1).is_err());
+    }
+}

@@ -1,0 +1,98 @@
+//! Pure. ISR expansion, a companion of `high_watermark_is_covered`: a leader proposes to add a follower to the ISR only
+//! if the follower has fetched recently. An old fetch is not enough (`Partition.maybeExpandIsr`, which runs when a
+//! follower fetches).
+
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use protocol::ids::{BrokerId, TopicPartition};
+use std::collections::BTreeMap;
+
+/// Tolerance for clocks that drift by up to 50 %, and (`SLACK`) for a leader that reports its proposal slightly late.
+const DRIFT_FACTOR: u64 = 2;
+const SLACK: u64 = 1_000_000_000;
+
+/// Detects ISR expansions for followers that have stopped fetching.
+#[derive(Default)]
+pub struct IsrExpansionNeedsRecentFetch {
+    /// `replica.lag.time.max.ms`, in nanoseconds.
+    lag_max: u64,
+    /// The time of the last fetch, by leader, partition and follower, in nanoseconds.
+    fetched: BTreeMap<(BrokerId, TopicPartition, BrokerId), u64>,
+}
+
+impl Invariant for IsrExpansionNeedsRecentFetch {
+    fn name(&self) -> &'static str {
+        "isr_expansion_needs_recent_fetch"
+    }
+
+    fn description(&self) -> &'static str {
+        "15: a follower is added to the ISR only if it has fetched recently"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::FETCHES | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Built { replica_lag_ms, .. }) => {
+                self.lag_max = replica_lag_ms * 1_000_000
+            }
+            AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, .. }) => {
+                self.fetched.insert((observed.broker, *partition, *follower), observed.at);
+            }
+            AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. }) => {
+                for joining in proposed.difference(isr) {
+                    let fetched = self.fetched.get(&(observed.broker, *partition, *joining));
+                    let idle = observed.at - fetched.copied().unwrap_or_default();
+                    if idle > DRIFT_FACTOR * self.lag_max + SLACK {
+                        let seconds = idle as f64 / 1e9;
+                        return Err(format!(
+                            "{joining} is proposed for the ISR of {partition}, but has not fetched for {seconds:.1} s"
+                        ));
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders, set};
+    use protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};
+
+    fn joins(after: u64) -> Result<(), String> {
+        let (partition, leader_epoch) = (orders(), LeaderEpoch(0));
+        let fetched = ReplicaEvent::FollowerFetched {
+            partition,
+            leader_epoch,
+            follower: BrokerId(2),
+            broker_epoch: BrokerEpoch(0),
+            fetch_offset: Offset(0),
+        };
+        let proposed = ReplicaEvent::IsrProposed { partition, leader_epoch, isr: set(&[1]), proposed: set(&[1, 2]) };
+        let fixture = Fixture::new(IsrExpansionNeedsRecentFetch::default()).cluster().replica(1, fetched);
+        fixture.wait(after).replica(1, proposed).verdict
+    }
+
+    #[test]
+    fn check_fails_when_follower_joins_isr_without_recent_fetch() {
+        assert!(joins(1).is_ok());
+        assert!(joins(6).is_err());
+    }
+}

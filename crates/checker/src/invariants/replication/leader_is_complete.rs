@@ -1,0 +1,86 @@
+//! Pure. Leader completeness: a new leader has every record that was ever committed, except after a declared unclean
+//! leader election beyond the fault budget (KIP-101, KIP-966).
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+
+/// Compares each new leader's log with the committed log.
+pub struct LeaderIsComplete;
+
+impl Invariant for LeaderIsComplete {
+    fn name(&self) -> &'static str {
+        "leader_is_complete"
+    }
+
+    fn description(&self) -> &'static str {
+        "12: a new leader has all committed records"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) = observed.event else {
+            return Ok(());
+        };
+        // A paused broker may learn of its election after its epoch has ended. No replica follows it.
+        let is_deposed = ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
+        if is_deposed || ledger.is_topic_deleted(*partition) {
+            return Ok(());
+        }
+        let Some(committed) = ledger.committed.get(partition) else { return Ok(()) };
+        let to = committed.true_high_watermark;
+        ledger.matches_committed(observed.broker, *partition, to).map_err(|difference| {
+            let broker = observed.broker;
+            format!(
+                "{partition}: broker {broker} leads epoch {leader_epoch}, but below committed offset {to} has \
+                 {difference}"
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders, partition_record};
+    use metadata::record::Record;
+    use protocol::ids::LeaderEpoch;
+    use storage::event::AppendOrigin;
+
+    #[test]
+    fn check_fails_when_new_leader_is_missing_committed_record() {
+        let fixture = || {
+            Fixture::new(LeaderIsComplete)
+                .append(1, 0, 0, 9, AppendOrigin::Leader)
+                .append(2, 0, 0, 9, AppendOrigin::Follower)
+                .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
+        };
+        assert!(fixture().lead(2, 1, 1).verdict.is_ok());
+        assert!(fixture().truncate(2, 1, 0).lead(2, 1, 0).verdict.is_err());
+    }
+
+    #[test]
+    fn check_ignores_leader_of_stale_epoch_or_deleted_topic() {
+        let fixture = |current_epoch: i32| {
+            let mut record = partition_record(&[1, 2, 3]);
+            let Record::Partition { leader_epoch, .. } = &mut record else {
+                unreachable!("in_sync returns a PartitionChange")
+            };
+            *leader_epoch = LeaderEpoch(current_epoch);
+            let fixture = Fixture::new(LeaderIsComplete).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
+            let topic = Record::Topic { name: "orders".into(), topic_id: orders().topic_id };
+            fixture.record(topic).record(record)
+        };
+        assert!(fixture(1).lead(2, 1, 0).verdict.is_err());
+        assert!(fixture(2).lead(2, 1, 0).verdict.is_ok());
+        let deleted = fixture(1).record(Record::RemoveTopic { topic_id: orders().topic_id });
+        assert!(deleted.lead(2, 1, 0).verdict.is_ok());
+    }
+}

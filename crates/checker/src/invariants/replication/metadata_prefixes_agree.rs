@@ -1,0 +1,125 @@
+//! Pure. Metadata log consistency: every node applies the same metadata record at the same offset, and every image,
+//! whether loaded from a snapshot or built from records, equals a replay of the preceding records. After a quorum
+//! restore a broker may have an image of the lost history, but never a mix of the two histories.
+
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use metadata::event::ControllerEvent;
+use metadata::record::Record;
+use protocol::ids::{BrokerId, MetadataOffset};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// Compares the metadata records and images of all nodes.
+#[derive(Default)]
+pub struct MetadataPrefixesAgree {
+    records: BTreeMap<MetadataOffset, (BrokerId, Arc<Record>)>,
+}
+
+impl Invariant for MetadataPrefixesAgree {
+    fn name(&self) -> &'static str {
+        "metadata_prefixes_agree"
+    }
+
+    fn description(&self) -> &'static str {
+        "5: all nodes apply the same metadata records in the same order"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::QuorumRestored { offset }) => {
+                self.records.split_off(offset);
+                Ok(())
+            }
+            // After a restore, only the next image shows which history the record belongs to.
+            AnyEvent::Replica(ReplicaEvent::MetadataApplied { .. }) if ledger.is_quorum_restored() => Ok(()),
+            AnyEvent::Controller(ControllerEvent::Applied { offset, record })
+            | AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, record }) => {
+                let (first, known) = self.records.entry(*offset).or_insert_with(|| (broker, Arc::clone(record)));
+                if known != record {
+                    return Err(format!("metadata offset {offset} is {known:?} on {first} and {record:?} on {broker}"));
+                }
+                Ok(())
+            }
+            AnyEvent::Controller(ControllerEvent::SnapshotInstalled { next, digest })
+            | AnyEvent::Replica(
+                ReplicaEvent::MetadataSnapshot { next, digest } | ReplicaEvent::MetadataImage { next, digest },
+            ) => {
+                let is_wrong = match ledger.image_at(*next) {
+                    Some(image) => image.digest() != *digest,
+                    // `served_metadata_is_committed` reports this unless the quorum was restored.
+                    None => ledger.is_quorum_restored() && *next > ledger.image.offset(),
+                };
+                let is_broker = matches!(observed.event, AnyEvent::Replica(_));
+                if is_wrong && !(is_broker && ledger.is_lost_image(*next, *digest)) {
+                    return Err(format!(
+                        "the image at metadata offset {next} on {broker} differs from a replay of the records"
+                    ));
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::Fixture;
+
+    #[test]
+    fn check_fails_when_nodes_apply_different_records_at_same_offset() {
+        let applied = |level| ReplicaEvent::MetadataApplied {
+            offset: MetadataOffset(0),
+            record: Arc::new(Record::FeatureLevel { name: "metadata.version".into(), level }),
+        };
+        let fixture = || Fixture::new(MetadataPrefixesAgree::default()).replica(1, applied(1));
+        assert!(fixture().replica(2, applied(1)).verdict.is_ok());
+        assert!(fixture().replica(2, applied(2)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_image_mixes_lost_and_restored_history() {
+        let term = |id| Record::LeaderChange { term_id: protocol::ids::TermId(id) };
+        let backup = || Fixture::new(MetadataPrefixesAgree::default()).cluster();
+        let holds = |image: metadata::image::Image| {
+            let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.image.offset() };
+            let restored = backup().record(term(1)).inject(restore).record(term(2)).record(term(3));
+            restored
+                .replica(2, ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() })
+                .verdict
+                .is_ok()
+        };
+        assert!(holds(backup().record(term(1)).ledger.image));
+        assert!(holds(backup().record(term(2)).record(term(3)).ledger.image));
+        assert!(!holds(backup().record(term(1)).record(term(3)).ledger.image));
+        assert!(
+            !holds(backup().record(term(2)).record(term(3)).record(term(4)).ledger.image),
+            "the offset is uncommitted"
+        );
+    }
+
+    #[test]
+    fn check_fails_when_image_differs_from_replay() {
+        let fixture = || Fixture::new(MetadataPrefixesAgree::default()).cluster();
+        let (next, digest) = (fixture().ledger.image.offset(), fixture().ledger.image.digest());
+        assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest }).verdict.is_ok());
+        assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest: digest ^ 1 }).verdict.is_err());
+    }
+}

@@ -1,0 +1,352 @@
+//! Pure. No electable replica truncates its log below the committed offset (KIP-101).
+//!
+//! A replica outside the ISR and ELR may have a divergent suffix and must truncate it, wherever it starts, but must not
+//! truncate a batch that equals the committed one. Such a replica has four exemptions:
+//!
+//! - The batch was uncommitted when a leader without it was elected, and a later leader has the batch and commits it. A
+//!   replica that still follows the intermediate leader truncates the batch and fetches it again.
+//! - The replica lost a record in the middle of its log, and truncates there to fetch it again, or to its log
+//!   start offset if that is inside the gap. If the topic is compacted, it may always truncate to its log start offset
+//!   until it is back in the ISR.
+//! - The replica empties a compacted log because another replica has cleaned or lost records that it has not fetched
+//!   yet. They may have included a tombstone or marker that its own records need.
+//! - Compaction has removed the batch, and a bit has flipped in the leader's `leader-epoch-checkpoint`. No batch can
+//!   reveal that the start of a leader epoch has moved within a gap (`crates/storage/src/lib.rs`).
+
+use crate::{
+    event::{
+        ClusterEvent, DiskChange,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::{Batch, Exemption, Ledger},
+};
+use broker_event::ReplicaEvent;
+use metadata::record::ConfigResource;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::LogEvent;
+
+/// Detects truncations that remove committed batches.
+#[derive(Default)]
+pub struct NoTruncationOfCommitted {
+    /// For each partition, the first offset that each leader epoch committed.
+    committed_in: BTreeMap<TopicPartition, BTreeMap<Offset, LeaderEpoch>>,
+    /// The leader epoch in which each follower is fetching.
+    follows_in: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    /// The replicas in which recovery found a gap, and that have not advanced as members of the ISR since.
+    repairing: BTreeSet<(BrokerId, TopicPartition)>,
+    /// The partitions that a cleaner has worked on, whatever their `cleanup.policy` is now.
+    cleaned: BTreeSet<TopicPartition>,
+    /// For each partition, the end of the last offset range in which any replica has cleaned or lost records.
+    changed_below: BTreeMap<TopicPartition, Offset>,
+    /// The paths of the files without records in which a bit has flipped, by broker.
+    flipped: BTreeSet<(BrokerId, String)>,
+}
+
+impl NoTruncationOfCommitted {
+    /// Returns whether a replica is not electable and still follows an epoch older than the one that committed
+    /// `offset`.
+    fn is_stale_follower(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
+        let epochs = self.committed_in.get(&partition).and_then(|epochs| epochs.range(..=offset).next_back());
+        let follows_in = self.follows_in.get(&(broker, partition));
+        let is_stale = epochs.zip(follows_in).is_some_and(|((_, committed_in), follows_in)| follows_in < committed_in);
+        is_stale && is_ineligible(ledger, broker, partition)
+    }
+
+    /// Returns whether a replica that is not electable empties a compacted log in which recovery found a gap, or that
+    /// ends before records that another replica has cleaned or lost.
+    fn restarts_compacted_log(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, to: Offset) -> bool {
+        let topic = ledger.image.topic(partition.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
+        let policy = topic.and_then(|topic| ledger.image.configs.get(&topic, "cleanup.policy"));
+        let is_compacted =
+            policy.map_or(ledger.server_properties.contains("log.cleanup.policy"), |policy| policy.contains("compact"));
+        let Some(replica) = ledger.replica(broker, partition) else { return false };
+        let is_behind = self.changed_below.get(&partition).is_some_and(|below| replica.log_end_offset < *below);
+        (is_compacted || self.cleaned.contains(&partition))
+            && (is_behind || self.repairing.contains(&(broker, partition)))
+            && to <= replica.log_start_offset
+            && is_ineligible(ledger, broker, partition)
+    }
+
+    /// Returns whether a replica that is not electable may truncate a batch that compaction has removed, because its
+    /// leader's checkpoint has a wrong start of a leader epoch.
+    fn follows_flipped_epoch(&self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
+        let leader = ledger.image.partition(tp).and_then(|state| state.leader);
+        let path =
+            ledger.image.topic(tp.topic_id).map(|it| format!("{}-{}/leader-epoch-checkpoint", it.name, tp.partition));
+        leader.zip(path).is_some_and(|file| self.flipped.contains(&file))
+            && ledger.is_compacted_away(tp, batch)
+            && is_ineligible(ledger, broker, tp)
+    }
+
+    fn record_change(&mut self, partition: TopicPartition, to: Offset) {
+        let below = self.changed_below.entry(partition).or_insert(to);
+        *below = to.max(*below);
+    }
+}
+
+/// Returns whether a replica is outside the ISR, the ELR and the last known ELR.
+fn is_ineligible(ledger: &Ledger, broker: BrokerId, partition: TopicPartition) -> bool {
+    ledger.image.partition(partition).is_some_and(|state| {
+        !state.isr.contains(&broker) && !state.elr.contains(&broker) && !state.last_known_elr.contains(&broker)
+    })
+}
+
+/// Returns whether the committed record at `offset` is missing or corrupt on a replica that is not electable.
+fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
+    let is_committed =
+        ledger.committed.get(&partition).is_some_and(|committed| committed.log.containing(offset).is_some());
+    let has = ledger.replica(broker, partition).is_some_and(|replica| replica.log.containing(offset).is_some());
+    let is_corrupt = ledger.is_corrupt_at(broker, partition, offset);
+    is_committed && (!has || is_corrupt) && is_ineligible(ledger, broker, partition)
+}
+
+/// Returns whether `offset` is a replica's log start offset, inside a gap that has a hole after it. A gap spans from the
+/// first lost record to the last, so it may enclose valid batches.
+fn starts_inside_gap(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
+    let Some(replica) = ledger.replica(broker, partition).filter(|it| it.log_start_offset == offset) else {
+        return false;
+    };
+    let mut gaps = replica.missing.iter().filter(|(from, _)| *from < offset);
+    gaps.any(|(_, to)| {
+        (offset.0..to.0.min(replica.log_end_offset.0)).any(|at| is_hole(ledger, broker, partition, Offset(at)))
+    })
+}
+
+impl Invariant for NoTruncationOfCommitted {
+    fn name(&self) -> &'static str {
+        "no_truncation_of_committed"
+    }
+
+    fn description(&self) -> &'static str {
+        "17: no replica truncates a committed batch"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaBatches
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
+    }
+
+    fn precheck_kinds(&self) -> EventKinds {
+        EventKinds::LOG
+    }
+
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (partition, to) = match observed.event {
+            AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => (partition, *to),
+            // A reset discards the whole log, which is allowed only for records that another replica has deleted.
+            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => (partition, ledger.deleted_below(*partition)),
+            _ => return Ok(()),
+        };
+        let (Some(committed), Some(replica)) =
+            (ledger.committed.get(partition), ledger.replica(observed.broker, *partition))
+        else {
+            return Ok(());
+        };
+        let is_repair = is_hole(ledger, observed.broker, *partition, to)
+            || starts_inside_gap(ledger, observed.broker, *partition, to)
+            || self.restarts_compacted_log(ledger, observed.broker, *partition, to);
+        for batch in replica.log.between(to, Offset(i64::MAX)) {
+            let kept = committed.log.at(batch.base_offset);
+            if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)
+                && !((is_repair || self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset))
+                    && ledger.exempt(Exemption::RefetchedRecords))
+                && !(self.follows_flipped_epoch(ledger, observed.broker, *partition, batch)
+                    && ledger.exempt(Exemption::FlippedEpochStart))
+            {
+                return Err(format!(
+                    "{partition}: broker {} truncates its log to {to}, but offset {} is committed",
+                    observed.broker, batch.base_offset
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::FileCorrupted(path) }) => {
+                self.flipped.insert((BrokerId(*broker), path.clone()));
+            }
+            AnyEvent::Log(LogEvent::Cleaned { partition, to, .. }) => {
+                self.record_change(*partition, *to);
+                self.cleaned.insert(*partition);
+            }
+            AnyEvent::Log(LogEvent::Missing { partition, to, .. }) => {
+                self.record_change(*partition, *to);
+                self.repairing.insert((observed.broker, *partition));
+            }
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: false, .. })
+                if ledger.image.partition(*partition).is_some_and(|state| state.isr.contains(&observed.broker)) =>
+            {
+                self.repairing.remove(&(observed.broker, *partition));
+            }
+            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leader_epoch, leading: true, .. }) => {
+                if let Some((_, first)) = ledger.newly_committed.first() {
+                    let epochs = self.committed_in.entry(*partition).or_default();
+                    if epochs.last_key_value().is_none_or(|(_, last)| last < leader_epoch) {
+                        epochs.insert(first.base_offset, *leader_epoch);
+                    }
+                }
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, leader_epoch, .. }) => {
+                self.follows_in.insert((observed.broker, *partition), *leader_epoch);
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
+                self.follows_in.remove(&(observed.broker, *partition));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, in_sync, orders};
+    use storage::event::AppendOrigin;
+
+    #[test]
+    fn check_fails_when_committed_batch_is_truncated() {
+        let fixture = |crc| {
+            Fixture::new(NoTruncationOfCommitted::default())
+                .append(1, 0, 0, 9, AppendOrigin::Leader)
+                .append(2, 0, 0, crc, AppendOrigin::Follower)
+                .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
+                .truncate(2, 1, 0)
+        };
+        assert!(fixture(8).verdict.is_ok());
+        assert!(fixture(9).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_log_with_committed_batches_is_reset() {
+        let empties = |deleted| {
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let mut fixture =
+                fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
+            if deleted {
+                fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
+            }
+            fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(1) }).verdict
+        };
+        assert!(empties(true).is_ok());
+        assert!(empties(false).is_err());
+    }
+
+    #[test]
+    fn check_allows_truncation_to_missing_record_only_outside_isr() {
+        let truncates = |isr: &[i32]| {
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+            let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
+            let fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
+            let fixture = fixture.append(2, 0, 0, 9, AppendOrigin::Follower).append(2, 2, 0, 9, AppendOrigin::Follower);
+            fixture.record(in_sync(isr)).truncate(2, 3, 1).verdict
+        };
+        assert!(truncates(&[1, 3]).is_ok());
+        assert!(truncates(&[1, 2, 3]).is_err());
+    }
+
+    #[test]
+    fn check_allows_truncation_to_log_start_only_inside_gap_with_later_hole() {
+        let truncates = |held: &[i64], gap: (i64, i64), isr: &[i32]| {
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+            let fixture = (0..5).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
+            let fixture = fixture.high_watermark(1, 0, 5, &[1, 3], &[1, 3]).record(in_sync(isr));
+            let mut fixture = held.iter().fold(fixture, |it, at| it.append(2, *at, 0, 9, AppendOrigin::Follower));
+            let replicas = &mut fixture.ledger.nodes.get_mut(&BrokerId(2)).expect("broker 2 runs").replicas;
+            let replica = replicas.get_mut(&orders()).expect("broker 2 has appended");
+            (replica.log_start_offset, replica.missing) = (Offset(2), vec![(Offset(gap.0), Offset(gap.1))]);
+            fixture.truncate(2, 5, 2).verdict.is_ok()
+        };
+        assert!(truncates(&[0, 2, 4], (1, 4), &[1, 3]));
+        assert!(!truncates(&[0, 2, 4], (1, 4), &[1, 2, 3]), "the replica is in the ISR");
+        assert!(!truncates(&[0, 2, 3, 4], (1, 4), &[1, 3]), "only deleted records are lost");
+        assert!(!truncates(&[0, 1, 2, 4], (3, 4), &[1, 3]), "the gap starts later");
+    }
+
+    #[test]
+    fn check_allows_emptying_log_only_outside_isr_and_behind_cleaned_records() {
+        let empties = |isr: &[i32], to| {
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+            let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
+            let fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
+            let cleaned = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(to), batches: vec![] };
+            let fixture = fixture.append(2, 0, 0, 9, AppendOrigin::Follower).log(1, cleaned);
+            fixture.record(in_sync(isr)).truncate(2, 1, 0).verdict
+        };
+        assert!(empties(&[1, 3], 2).is_ok());
+        assert!(empties(&[1, 3], 1).is_err());
+        assert!(empties(&[1, 2, 3], 2).is_err());
+    }
+
+    #[test]
+    fn check_allows_emptying_only_a_compacted_log_with_a_gap_outside_isr() {
+        let empties = |policy: &str, has_gap: bool, isr: &[i32]| {
+            let resource = ConfigResource::Topic("orders".into());
+            let config = metadata::record::Record::Config {
+                resource,
+                name: "cleanup.policy".into(),
+                value: Some(policy.into()),
+            };
+            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster().record(config);
+            let fixture = fixture.append(1, 0, 0, 9, AppendOrigin::Leader).append(2, 0, 0, 9, AppendOrigin::Follower);
+            let mut fixture = fixture.high_watermark(1, 0, 1, &[1, 3], &[1, 3]).record(in_sync(isr));
+            if has_gap {
+                fixture = fixture.log(2, LogEvent::Missing { partition: orders(), from: Offset(1), to: Offset(2) });
+            }
+            fixture.truncate(2, 1, 0).verdict.is_ok()
+        };
+        assert!(empties("compact", true, &[1, 3]));
+        assert!(!empties("delete", true, &[1, 3]));
+        assert!(!empties("compact", false, &[1, 3]));
+        assert!(!empties("compact", true, &[1, 2, 3]));
+    }
+
+    /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2
+    /// leads epoch 3 and commits it, while broker 1 still follows broker 3.
+    fn stale_truncation(isr: &[i32], follows_in: i32, committed_in: i32) -> Result<(), String> {
+        let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+        let fixture = fixture.append(1, 0, 1, 9, AppendOrigin::Leader).append(2, 0, 1, 9, AppendOrigin::Follower);
+        let follows = ReplicaEvent::BecameFollower {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(follows_in),
+            leader: Some(BrokerId(3)),
+            log_end_offset: Offset(1),
+            high_watermark: Offset(0),
+        };
+        let fixture = fixture.replica(1, follows).record(in_sync(isr));
+        fixture.high_watermark(2, committed_in, 1, &[2], &[2]).truncate(1, 1, 0).verdict
+    }
+
+    #[test]
+    fn check_allows_truncation_by_follower_of_older_epoch_only_outside_isr() {
+        assert!(stale_truncation(&[2], 2, 3).is_ok());
+        assert!(stale_truncation(&[1, 2], 2, 3).is_err());
+        assert!(stale_truncation(&[2], 3, 3).is_err());
+        assert!(stale_truncation(&[2], 3, 2).is_err());
+    }
+
+    #[test]
+    fn check_allows_truncation_of_compacted_batch_only_if_epoch_checkpoint_of_leader_has_flipped_bit() {
+        let passes = |broker, removed, isr: &[i32]| {
+            let fixture = (0..2).fold(Fixture::new(NoTruncationOfCommitted::default()).cluster(), |fixture, at| {
+                fixture.append(1, at, 0, 7, AppendOrigin::Leader).append(3, at, 0, 7, AppendOrigin::Follower)
+            });
+            let at = Offset(removed);
+            let batch = storage::event::CleanedBatch { base_offset: at, last_offset: at, crc: None, removed: vec![at] };
+            let cleaned =
+                LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(2), batches: vec![batch] };
+            let change = DiskChange::FileCorrupted("orders-0/leader-epoch-checkpoint".into());
+            let fixture = fixture.high_watermark(1, 0, 2, &[1, 2, 3], &[1, 2, 3]).log(1, cleaned).record(in_sync(isr));
+            fixture.inject(ClusterEvent::DiskChanged { broker, change }).truncate(3, 2, 1).verdict.is_ok()
+        };
+        assert!(passes(1, 1, &[1, 2]));
+        assert!(!passes(2, 1, &[1, 2]) && !passes(1, 0, &[1, 2]) && !passes(1, 1, &[1, 2, 3]));
+    }
+}

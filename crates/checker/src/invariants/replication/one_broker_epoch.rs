@@ -1,0 +1,101 @@
+//! Pure. A broker epoch identifies one incarnation of one broker in the whole cluster, and a broker's next incarnation
+//! gets a larger epoch (KIP-631, KIP-903).
+
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use protocol::ids::{BrokerEpoch, BrokerId};
+use std::collections::BTreeMap;
+
+/// Detects broker epochs that are reused or that decrease.
+#[derive(Default)]
+pub struct OneBrokerEpoch {
+    /// The current incarnation of each broker: the number of times that it has started.
+    incarnations: BTreeMap<BrokerId, u64>,
+    owners: BTreeMap<BrokerEpoch, (BrokerId, u64)>,
+    largest: BTreeMap<BrokerId, BrokerEpoch>,
+}
+
+impl Invariant for OneBrokerEpoch {
+    fn name(&self) -> &'static str {
+        "one_broker_epoch"
+    }
+
+    fn description(&self) -> &'static str {
+        "7: a broker epoch identifies one incarnation of one broker"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn holds_after_quorum_restore(&self) -> bool {
+        false
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                *self.incarnations.entry(BrokerId(*broker)).or_default() += 1;
+                Ok(())
+            }
+            AnyEvent::Replica(ReplicaEvent::Registered { broker_epoch }) => {
+                let broker = observed.broker;
+                let incarnation = self.incarnations.get(&broker).copied().unwrap_or_default();
+                let (owner, first) = *self.owners.entry(*broker_epoch).or_insert((broker, incarnation));
+                if (owner, first) != (broker, incarnation) {
+                    return Err(format!(
+                        "broker epoch {broker_epoch} is used by incarnation {first} of {owner} and incarnation \
+                         {incarnation} of {broker}"
+                    ));
+                }
+                match self.largest.insert(broker, *broker_epoch) {
+                    Some(before) if before > *broker_epoch => {
+                        Err(format!("broker epoch of {broker} decreased from {before} to {broker_epoch}"))
+                    }
+                    _ => Ok(()),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::Fixture;
+
+    fn registered(epoch: i64) -> ReplicaEvent {
+        ReplicaEvent::Registered { broker_epoch: BrokerEpoch(epoch) }
+    }
+
+    fn fixture() -> Fixture<OneBrokerEpoch> {
+        Fixture::new(OneBrokerEpoch::default()).inject(ClusterEvent::Started { broker: 1 }).replica(1, registered(5))
+    }
+
+    #[test]
+    fn check_fails_when_two_brokers_share_broker_epoch() {
+        assert!(fixture().replica(2, registered(6)).verdict.is_ok());
+        assert!(fixture().replica(2, registered(5)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_broker_epoch_does_not_increase_after_restart() {
+        assert!(fixture().replica(1, registered(5)).verdict.is_ok());
+        let restarted = || fixture().inject(ClusterEvent::Started { broker: 1 });
+        assert!(restarted().replica(1, registered(7)).verdict.is_ok());
+        assert!(restarted().replica(1, registered(5)).verdict.is_err());
+        assert!(restarted().replica(1, registered(4)).verdict.is_err());
+    }
+}

@@ -1,0 +1,120 @@
+//! Pure. No node acts on uncommitted metadata. A broker applies only records that a controller has already applied, and
+//! a controller response (a registration or an ISR change) reflects only applied records (KIP-631).
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use metadata::event::ControllerEvent;
+use protocol::ids::MetadataOffset;
+
+/// Detects brokers and controllers that use metadata before a controller has applied it.
+#[derive(Default)]
+pub struct ServedMetadataIsCommitted {
+    /// One past the last record that any controller has applied.
+    applied: MetadataOffset,
+}
+
+impl Invariant for ServedMetadataIsCommitted {
+    fn name(&self) -> &'static str {
+        "served_metadata_is_committed"
+    }
+
+    fn description(&self) -> &'static str {
+        "4: no response or image reflects metadata that is not committed and applied"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn holds_after_quorum_restore(&self) -> bool {
+        false
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA | EventKinds::CONTROLLER
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        match observed.event {
+            AnyEvent::Controller(ControllerEvent::Applied { offset, .. }) => {
+                self.applied = self.applied.max(MetadataOffset(offset.0 + 1));
+                Ok(())
+            }
+            // A snapshot contains only records that its creator has applied.
+            AnyEvent::Controller(ControllerEvent::SnapshotInstalled { next, .. })
+            | AnyEvent::Replica(
+                ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. },
+            ) if *next > self.applied => Err(format!(
+                "{broker} has an image up to metadata offset {next}, but controllers applied only offsets below {}",
+                self.applied
+            )),
+            AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, .. }) if *offset >= self.applied => Err(format!(
+                "broker {broker} applied metadata offset {offset}, but controllers applied only offsets below {}",
+                self.applied
+            )),
+            AnyEvent::Replica(ReplicaEvent::Registered { broker_epoch }) if broker_epoch.0 >= self.applied.0 => {
+                Err(format!(
+                    "broker {broker} registered with epoch {broker_epoch}, but controllers applied only offsets \
+                     below {}",
+                    self.applied
+                ))
+            }
+            AnyEvent::Replica(ReplicaEvent::IsrCommitted { partition, partition_epoch, isr, .. }) => {
+                match ledger.image.partition(*partition) {
+                    Some(state) if state.partition_epoch < *partition_epoch => Err(format!(
+                        "{partition}: leader {broker} has ISR {isr:?} at partition epoch {partition_epoch}, but \
+                         the last committed epoch is {}",
+                        state.partition_epoch
+                    )),
+                    _ => Ok(()),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders, set};
+    use metadata::record::Record;
+    use protocol::ids::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
+    use std::sync::Arc;
+
+    #[test]
+    fn check_fails_when_broker_applies_record_before_any_controller() {
+        let applied =
+            |offset| ReplicaEvent::MetadataApplied { offset: MetadataOffset(offset), record: Arc::new(Record::NoOp) };
+        let fixture = || Fixture::new(ServedMetadataIsCommitted::default()).record(Record::NoOp);
+        assert!(fixture().replica(2, applied(0)).verdict.is_ok());
+        assert!(fixture().replica(2, applied(1)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_controller_responds_before_commit() {
+        let committed = |epoch| ReplicaEvent::IsrCommitted {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(epoch),
+            isr: set(&[1, 2]),
+        };
+        let fixture = || Fixture::new(ServedMetadataIsCommitted::default()).cluster();
+        assert!(fixture().replica(1, committed(0)).verdict.is_ok());
+        assert!(fixture().replica(1, committed(1)).verdict.is_err());
+        assert!(fixture().replica(3, ReplicaEvent::Registered { broker_epoch: BrokerEpoch(5) }).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_image_is_ahead_of_all_controllers() {
+        let image = |next| ReplicaEvent::MetadataImage { next: MetadataOffset(next), digest: 0 };
+        let fixture = || Fixture::new(ServedMetadataIsCommitted::default()).record(Record::NoOp);
+        assert!(fixture().replica(2, image(1)).verdict.is_ok());
+        assert!(fixture().replica(2, image(2)).verdict.is_err());
+    }
+}

@@ -1,0 +1,102 @@
+//! Pure. A follower finds the point at which it diverges from its leader in a few truncation rounds. Each fetch
+//! response names an older epoch, so four rounds per replica and leader epoch are ample
+//! (`AbstractFetcherThread.truncateOnFetchResponse`). A reassignment that never completes is detected by `settles`.
+
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::Invariant,
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::LogEvent;
+
+/// The maximum number of truncation rounds of one replica in one leader epoch.
+const ROUNDS_MAX: u32 = 4;
+
+/// Detects followers that are stuck in a truncation loop.
+#[derive(Default)]
+pub struct TruncationConverges {
+    rounds: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, u32)>,
+    /// The replicas whose log was just reset to the leader's log start offset. A reset is not a truncation round, and
+    /// may repeat while records are deleted faster than they are replicated.
+    reset: BTreeSet<(BrokerId, TopicPartition)>,
+}
+
+impl Invariant for TruncationConverges {
+    fn name(&self) -> &'static str {
+        "truncation_converges"
+    }
+
+    fn description(&self) -> &'static str {
+        "74: a follower finds the divergence point within four truncation rounds"
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            // Reset the count on restart, because unsynced truncations may be undone.
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                self.rounds.retain(|(id, _), _| *id != BrokerId(*broker));
+                Ok(())
+            }
+            AnyEvent::Log(LogEvent::Restarted { partition, .. }) => {
+                self.reset.insert((observed.broker, *partition));
+                Ok(())
+            }
+            AnyEvent::Replica(ReplicaEvent::Diverged { partition, .. })
+                if self.reset.remove(&(observed.broker, *partition)) =>
+            {
+                Ok(())
+            }
+            AnyEvent::Replica(ReplicaEvent::Diverged { partition, leader_epoch, truncated_to }) => {
+                let rounds = self.rounds.entry((observed.broker, *partition)).or_insert((*leader_epoch, 0));
+                if rounds.0 != *leader_epoch {
+                    *rounds = (*leader_epoch, 0);
+                }
+                rounds.1 += 1;
+                if rounds.1 > ROUNDS_MAX {
+                    let (broker, count) = (observed.broker, rounds.1);
+                    return Err(format!(
+                        "{partition}: broker {broker} truncated its log {count} times in leader epoch \
+                         {leader_epoch}, last to {truncated_to}"
+                    ));
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+    use protocol::ids::Offset;
+
+    #[test]
+    fn check_fails_when_follower_truncates_more_than_four_times() {
+        let diverged = |leader_epoch, to| ReplicaEvent::Diverged {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(leader_epoch),
+            truncated_to: Offset(to),
+        };
+        let fixture = || {
+            let fixture = Fixture::new(TruncationConverges::default());
+            (0..4).fold(fixture, |fixture, round| fixture.replica(2, diverged(3, 9 - round)))
+        };
+        assert!(fixture().replica(2, diverged(4, 5)).replica(3, diverged(3, 5)).verdict.is_ok());
+        let reset = LogEvent::Restarted { partition: orders(), at: Offset(5) };
+        assert!(fixture().log(2, reset.clone()).replica(2, diverged(3, 5)).verdict.is_ok());
+        assert!(fixture().log(3, reset).replica(2, diverged(3, 5)).verdict.is_err());
+        assert!(fixture().replica(2, diverged(3, 5)).verdict.is_err());
+    }
+}

@@ -1,0 +1,85 @@
+//! Pure. Voter changes (KIP-853): all controllers commit the same voters at the same position of the Raft log, and each
+//! change adds or removes at most one. A controller with another directory id is another voter, so it cannot take the
+//! place of the old one in a single step: the two majorities might then share no copy of the log.
+
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use metadata::event::ControllerEvent;
+use protocol::ids::{BrokerId, DirectoryId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Compares each committed voter set with its neighbour in the log.
+#[derive(Default)]
+pub struct VotersChangeOneAtATime {
+    /// The voters, by the index of the entry that lists them.
+    history: BTreeMap<u64, BTreeSet<(BrokerId, DirectoryId)>>,
+}
+
+impl Invariant for VotersChangeOneAtATime {
+    fn name(&self) -> &'static str {
+        "voters_change_one_at_a_time"
+    }
+
+    fn description(&self) -> &'static str {
+        "5: all controllers commit the same voter changes, and each adds or removes one voter"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::CONTROLLER | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, _: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (index, voters) = match observed.event {
+            AnyEvent::Controller(ControllerEvent::VotersCommitted { index, voters }) => (*index, voters),
+            AnyEvent::Simulator(ClusterEvent::QuorumRestored { .. }) => {
+                self.history.clear();
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        let (node, voters): (_, BTreeSet<_>) = (observed.broker, voters.clone().into_iter().collect());
+        let known = self.history.entry(index).or_insert_with(|| voters.clone());
+        if *known != voters {
+            return Err(format!("Raft entry {index} has the voters {voters:?} on {node}, and {known:?} elsewhere"));
+        }
+        match self.history.range(..index).next_back() {
+            Some((_, before)) if before.symmetric_difference(&voters).count() > 1 => {
+                Err(format!("Raft entry {index} changes the voters from {before:?} to {voters:?}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::Fixture;
+
+    #[test]
+    fn check_fails_when_voters_differ_or_two_change_at_once() {
+        let holds = |index, after: &[(i32, u128)]| {
+            let committed = |index, voters: &[(i32, u128)]| {
+                let key =
+                    |(id, directory): &(i32, u128)| (BrokerId(*id), DirectoryId(uuid::Uuid::from_u128(*directory)));
+                ControllerEvent::VotersCommitted { index, voters: voters.iter().map(key).collect() }
+            };
+            let fixture = Fixture::new(VotersChangeOneAtATime::default());
+            let fixture = fixture.observe(1, AnyEvent::Controller(&committed(0, &[(1, 10), (2, 20)])));
+            fixture.observe(2, AnyEvent::Controller(&committed(index, after))).verdict.is_ok()
+        };
+        assert!(holds(0, &[(1, 10), (2, 20)]) && holds(5, &[(1, 10)]) && holds(5, &[(1, 10), (2, 20), (3, 30)]));
+        assert!(!holds(0, &[(1, 10)]), "the same entry differs");
+        assert!(!holds(5, &[(1, 10), (2, 21)]), "a directory is replaced in one step");
+    }
+}

@@ -1,0 +1,170 @@
+//! Pure. A client without a permission receives no record, learns nothing and changes nothing. A permission that is
+//! revoked, or a user that is deleted, counts from the next request to each broker that has applied the change. A fetch
+//! that is already waiting gets no record that is appended afterwards. A list has only the resources that the client
+//! may describe.
+//!
+//! A denied Produce must not be written either, which `rejected_records_are_never_read` checks.
+//!
+//! Source: `StandardAuthorizerData`, `KafkaApis`, `ControllerApis`; KIP-11, KIP-590, KIP-801.
+
+use crate::{
+    event::{
+        TenantEvent, TenantReply,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::ReplicaEvent;
+use groups::record::Record as GroupRecord;
+use metadata::record::Record;
+use std::collections::BTreeSet;
+
+/// Compares each response that a tenant gets, and each change that it causes, with the reference model.
+#[derive(Default)]
+pub struct AccessNeedsPermission {
+    /// The requests that have changed the metadata or committed an offset.
+    performed: BTreeSet<u64>,
+}
+
+/// Returns the number in the place of a record where a tenant puts the id of its request.
+fn request_id(record: &Record) -> Option<u64> {
+    match record {
+        Record::AccessControlEntry { acl } => acl.resource_name.parse().ok(),
+        Record::ClientQuota { entity, .. } => entity.user.as_ref()?.as_ref()?.parse().ok(),
+        Record::Config { value, .. } => value.as_ref()?.parse().ok(),
+        Record::UserScramCredential { user, .. } => user.parse().ok(),
+        _ => None,
+    }
+}
+
+/// Returns the first offset that an event commits. A tenant commits the id of its request.
+fn committed_offset(event: AnyEvent<'_>) -> Option<u64> {
+    let AnyEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) = event else { return None };
+    records.iter().find_map(|record| match record {
+        GroupRecord::Offset { value: Some(value), .. } => value.offset.0.try_into().ok(),
+        _ => None,
+    })
+}
+
+impl Invariant for AccessNeedsPermission {
+    fn name(&self) -> &'static str {
+        "access_needs_permission"
+    }
+
+    fn description(&self) -> &'static str {
+        "93: a client without a permission receives no record and changes nothing"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::TENANT | EventKinds::CONTROLLER | EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let changed = ledger.new_record.as_ref().and_then(|(_, record, _)| request_id(record));
+        let changed = changed.or_else(|| committed_offset(observed.event));
+        let id = match observed.event {
+            AnyEvent::Tenant(TenantEvent { request, reply: Some(_) }) => Some(request.id),
+            _ => changed,
+        };
+        let Some(sent) = id.and_then(|id| ledger.access.request(id)) else { return Ok(()) };
+        self.performed.extend(changed);
+        let request = &sent.request;
+        if let Some(TenantReply::Listed(names)) = &sent.reply
+            && let Some(name) = names.iter().find(|name| !ledger.access.may_list(sent, name))
+        {
+            return Err(format!("{request} listed '{name}', which the user could not describe during the request"));
+        }
+        let effect = match (&sent.reply, self.performed.contains(&request.id)) {
+            (Some(TenantReply::Denied), true) => return Err(format!("{request} was denied, but made its change")),
+            (_, true) => "made its change",
+            (Some(TenantReply::Records(..)), false) => "returned records",
+            (Some(TenantReply::Allowed | TenantReply::Admitted | TenantReply::Listed(_)), false) => "was allowed",
+            (Some(TenantReply::Denied | TenantReply::Unknown) | None, false) => return Ok(()),
+        };
+        match ledger.access.may_allow(sent) {
+            true => Ok(()),
+            false => Err(format!("{request} {effect}, but the user had no permission at any time during the request")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        access::allow,
+        invariants::fixture::{Fixture, orders, read_acl},
+    };
+    use protocol::{
+        acl::{AclOperation, ResourceType},
+        ids::Offset,
+    };
+    use storage::event::AppendOrigin;
+
+    fn granted() -> Fixture<AccessNeedsPermission> {
+        let fixture = Fixture::new(AccessNeedsPermission::default()).append(1, 0, 0, 0, AppendOrigin::Leader);
+        fixture.broker_applies(Record::AccessControlEntry { acl: read_acl() })
+    }
+
+    fn revocation() -> Record {
+        Record::RemoveAccessControlEntry { acl: read_acl() }
+    }
+
+    #[test]
+    fn check_fails_when_request_is_allowed_after_its_broker_applied_revocation() {
+        let fetch = |fixture: Fixture<_>| fixture.tenant("Fetch", None).tenant("Fetch", Some(TenantReply::Allowed));
+        assert!(fetch(granted()).verdict.is_ok());
+        assert!(fetch(granted().record(revocation())).verdict.is_ok(), "only the controller has applied it");
+        assert!(fetch(granted().broker_applies(revocation())).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_waiting_fetch_returns_record_appended_after_revocation() {
+        let verdict = |last| {
+            let waiting = granted().tenant("Fetch", None).broker_applies(revocation());
+            let reply = TenantReply::Records(orders(), Offset(last));
+            waiting.append(1, 1, 0, 0, AppendOrigin::Leader).tenant("Fetch", Some(reply)).verdict
+        };
+        assert!(verdict(0).is_ok());
+        assert!(verdict(1).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_response_lists_topic_that_user_may_not_describe() {
+        let verdict = |name: &str| {
+            let reply = TenantReply::Listed(vec![name.into()]);
+            granted().tenant("Metadata of all topics", None).tenant("Metadata of all topics", Some(reply)).verdict
+        };
+        assert!(verdict("orders").is_ok());
+        assert!(verdict("payments").is_err());
+    }
+
+    #[test]
+    fn check_fails_when_request_is_allowed_without_its_second_permission() {
+        let verdict = |reply| {
+            let acl = allow("alice", AclOperation::Read, ResourceType::Group, "readers");
+            let fixture = Fixture::new(AccessNeedsPermission::default());
+            let sent = fixture.broker_applies(Record::AccessControlEntry { acl }).tenant("OffsetCommit", None);
+            sent.tenant("OffsetCommit", Some(reply)).verdict
+        };
+        assert!(verdict(TenantReply::Admitted).is_ok());
+        assert!(verdict(TenantReply::Allowed).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_unauthorized_or_denied_request_changes_metadata() {
+        let create = |acl| Record::AccessControlEntry { acl };
+        let change = || create(allow("none", AclOperation::Read, ResourceType::Group, "1"));
+        assert!(granted().tenant("CreateAcls", None).record(change()).verdict.is_err());
+
+        let alter = allow("alice", AclOperation::Alter, ResourceType::Cluster, "kafka-cluster");
+        let performed = granted().record(create(alter)).tenant("CreateAcls", None).record(change());
+        assert!(performed.verdict.is_ok());
+        assert!(performed.tenant("CreateAcls", Some(TenantReply::Denied)).verdict.is_err());
+    }
+}

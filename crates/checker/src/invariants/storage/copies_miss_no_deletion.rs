@@ -1,0 +1,264 @@
+//! Pure. An old prefix of a compacted log is never joined to a suffix that is compacted further: a follower or a future
+//! replica skips a tombstone or a marker only if it has none of the records to which that applies. Otherwise a deleted
+//! key would return, or a transaction would get the outcome of the next one.
+//!
+//! Kafka has this bug for a replica that is absent for longer than `delete.retention.ms`.
+//!
+//! A batch that a cleaner changed before it was copied does not count as held: the events do not list its records.
+//! The tombstones of a key that a producer without idempotence has written are not checked.
+//!
+//! Exemption: the replica had the tombstone or marker, and lost it in a power loss or a restore from backup. Its
+//! future replica then copies the same records.
+
+use crate::{
+    event::{
+        ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::{Exemption, Ledger},
+};
+use broker_event::{DirectoryAction, ReplicaEvent};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::{CleanedBatch, LogEvent};
+
+/// What a replica or a future replica holds.
+#[derive(Default)]
+struct HeldLog {
+    /// The offsets of the records that the log is known to have.
+    records: BTreeSet<Offset>,
+    end: Offset,
+}
+
+/// The records of one key in one partition.
+#[derive(Default)]
+struct KeyHistory {
+    /// The number of sends whose offsets are unknown, or which may have been written twice.
+    unknown: usize,
+    /// The offsets of the others, each with whether it is a tombstone.
+    offsets: BTreeMap<Offset, bool>,
+}
+
+/// Checks the offsets that each copy of a compacted log skips.
+#[derive(Default)]
+pub struct CopiesMissNoDeletion {
+    /// The logs by broker and partition, and by whether they are future replicas.
+    logs: BTreeMap<(BrokerId, TopicPartition, bool), HeldLog>,
+    /// The key of each record whose idempotent send has no result yet.
+    sending: BTreeMap<RecordTag, RecordKey>,
+    keys: BTreeMap<(PartitionName, u32), KeyHistory>,
+    /// The key of each tombstone.
+    tombstones: BTreeMap<(TopicPartition, Offset), (PartitionName, u32)>,
+    /// The tombstones that a cleaner removed as the last records of their keys, with the earlier values.
+    expired: BTreeMap<(TopicPartition, Offset), Vec<Offset>>,
+}
+
+impl CopiesMissNoDeletion {
+    fn client_event(&mut self, event: &ClientEvent) {
+        match event {
+            ClientEvent::SendInvoked { to, tag, keyed: Some(keyed), safe } => {
+                // Without idempotence, a late first attempt can follow the acknowledged retry and supersede it.
+                self.sending.extend(safe.then_some((*tag, *keyed)));
+                self.keys.entry((to.name(), keyed.key)).or_default().unknown += 1;
+            }
+            ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true } => {
+                let Some(RecordKey { key, is_tombstone }) = self.sending.remove(tag) else { return };
+                let history = self.keys.entry((to.name(), key)).or_default();
+                history.unknown = history.unknown.saturating_sub(1);
+                history.offsets.insert(*offset, is_tombstone);
+                self.tombstones.extend(is_tombstone.then(|| ((to.by_id(), *offset), (to.name(), key))));
+            }
+            _ => {}
+        }
+    }
+
+    fn note_expired(&mut self, ledger: &Ledger, tp: TopicPartition, batches: &[CleanedBatch]) {
+        // The histories of the keys do not distinguish the topics of one name.
+        if ledger.image.topic(tp.topic_id).is_none_or(|topic| ledger.topic_ids(&topic.name).len() > 1) {
+            return;
+        }
+        for offset in batches.iter().flat_map(|batch| &batch.removed) {
+            let Some(history) = self.tombstones.get(&(tp, *offset)).map(|key| &self.keys[key]) else { continue };
+            let mut visible = history.offsets.iter().rev().filter(|(at, _)| !ledger.is_skipped(tp, **at));
+            if history.unknown == 0 && visible.next().is_some_and(|(last, _)| last == offset) {
+                let values = visible.filter(|(_, is_tombstone)| !**is_tombstone).map(|(at, _)| *at);
+                self.expired.insert((tp, *offset), values.collect());
+            }
+        }
+    }
+
+    /// Follows an event of a log, and checks the offsets that it skips.
+    fn log_event(
+        &mut self,
+        ledger: &Ledger,
+        (broker, is_future): (BrokerId, bool),
+        event: &LogEvent,
+    ) -> Result<(), String> {
+        let tp = AnyEvent::Log(event).replica_partition().expect("a log belongs to a partition");
+        let log = self.logs.entry((broker, tp, is_future)).or_default();
+        match event {
+            LogEvent::Appended { base_offset, last_offset, crc, .. } => {
+                let skipped = std::mem::replace(&mut log.end, last_offset.plus(1))..*base_offset;
+                if ledger.written_crc(tp, *base_offset, *crc) == *crc {
+                    log.records.extend((base_offset.0..=last_offset.0).map(Offset));
+                }
+                if !skipped.is_empty() {
+                    return self.check_skipped(ledger, (broker, tp, is_future), skipped);
+                }
+            }
+            LogEvent::Opened { log_end_offset: end, .. } | LogEvent::Truncated { to: end, .. } => {
+                log.records.retain(|offset| offset < end);
+                log.end = *end;
+            }
+            LogEvent::Restarted { at, .. } => *log = HeldLog { end: *at, ..HeldLog::default() },
+            LogEvent::Missing { from, to, .. } => log.records.retain(|offset| !(from..to).contains(&offset)),
+            LogEvent::Cleaned { batches, .. } => {
+                for batch in batches {
+                    let all = (batch.base_offset.0..=batch.last_offset.0).map(Offset).filter(|_| batch.crc.is_none());
+                    all.chain(batch.removed.iter().copied()).for_each(|offset| _ = log.records.remove(&offset));
+                }
+                self.note_expired(ledger, tp, batches);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_skipped(
+        &self,
+        ledger: &Ledger,
+        (broker, tp, is_future): (BrokerId, TopicPartition, bool),
+        skipped: std::ops::Range<Offset>,
+    ) -> Result<(), String> {
+        let Some(committed) = ledger.committed.get(&tp) else { return Ok(()) };
+        let (log, deleted) = (&self.logs[&(broker, tp, is_future)], ledger.deleted_below(tp));
+        let is_held = |offset: &Offset| *offset >= deleted && log.records.contains(offset);
+        let markers = committed.log.between(skipped.start, skipped.end).iter().filter(|batch| batch.marker().is_some());
+        let markers = markers.filter_map(|marker| {
+            let batches = committed.transactions.of(marker)?.batches.iter();
+            let held = batches.flat_map(|batch| batch.base_offset.0..=batch.last_offset.0).map(Offset).find(is_held)?;
+            Some(("marker", marker.base_offset, held))
+        });
+        let tombstones = self
+            .expired
+            .range((tp, skipped.start)..(tp, skipped.end))
+            .filter_map(|((_, at), values)| Some(("tombstone", *at, values.iter().copied().find(is_held)?)));
+        let Some((what, at, held)) = markers.chain(tombstones).max_by_key(|(_, at, _)| *at) else { return Ok(()) };
+        let source = self.logs.get(&(broker, tp, false));
+        let was_lost = source.is_some_and(|source| source.records.contains(&held))
+            && ledger.replica(broker, tp).is_some_and(|replica| at < replica.lost_below);
+        if was_lost && ledger.exempt(Exemption::LostTombstone) {
+            return Ok(());
+        }
+        let copy = if is_future { "future replica" } else { "replica" };
+        Err(format!(
+            "{tp}: the {copy} on broker {broker} has the record at offset {held}, but skips its {what} at {at}"
+        ))
+    }
+}
+
+impl Invariant for CopiesMissNoDeletion {
+    fn name(&self) -> &'static str {
+        "copies_miss_no_deletion"
+    }
+
+    fn description(&self) -> &'static str {
+        "132: a copy of a compacted log gets the tombstone or marker of each record that it has"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Partition
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        match observed.event {
+            AnyEvent::Log(event) => return self.log_event(ledger, (broker, false), event),
+            AnyEvent::Simulator(ClusterEvent::FutureLog { event, .. }) => {
+                return self.log_event(ledger, (broker, true), event);
+            }
+            AnyEvent::Client(event) => self.client_event(event),
+            AnyEvent::Replica(ReplicaEvent::Directory { partition, action: DirectoryAction::Moved }) => {
+                let copy = self.logs.remove(&(broker, *partition, true));
+                self.logs.insert((broker, *partition, false), copy.unwrap_or_default());
+            }
+            // The events do not show what the other log holds.
+            AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::SecondLogUsed(tp) }) => {
+                self.logs.remove(&(BrokerId(*broker), *tp, false));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, named_partition, orders, tag};
+    use protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
+    use storage::event::{AppendOrigin, BatchKind};
+
+    /// Broker 1 has removed a value at offset 0 and its tombstone at offset 1, and has another record at offset 2.
+    fn expired_tombstone(safe: bool) -> Fixture<CopiesMissNoDeletion> {
+        let mut fixture = Fixture::new(CopiesMissNoDeletion::default()).cluster().lead(1, 0, 0);
+        for (offset, key, is_tombstone) in [(0, 5, false), (1, 5, true), (2, 6, false)] {
+            let (tag, keyed) = (tag(offset as u64), Some(RecordKey { key, is_tombstone }));
+            fixture = fixture.client(ClientEvent::SendInvoked { to: named_partition(), tag, safe, keyed });
+            fixture = fixture.append(1, offset, 0, 7, AppendOrigin::Leader).acknowledged(offset as u64, offset);
+        }
+        let removed = |at| CleanedBatch { base_offset: at, last_offset: at, crc: None, removed: vec![at] };
+        let batches = vec![removed(Offset(0)), removed(Offset(1))];
+        let cleaned = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(2), batches };
+        fixture.high_watermark(1, 0, 3, &[1], &[1]).log(1, cleaned)
+    }
+
+    fn copies(is_idempotent: bool, offsets: &[i64]) -> Result<(), String> {
+        let append = |fixture: Fixture<_>, offset: &i64| fixture.append(2, *offset, 0, 7, AppendOrigin::Follower);
+        offsets.iter().fold(expired_tombstone(is_idempotent), append).verdict
+    }
+
+    #[test]
+    fn check_fails_when_follower_with_value_skips_its_tombstone() {
+        assert!(copies(true, &[0, 2]).is_err());
+        assert!(copies(true, &[2]).is_ok() && copies(true, &[0, 1, 2]).is_ok());
+    }
+
+    #[test]
+    fn check_allows_future_replica_to_skip_tombstone_only_if_its_source_lost_it_and_has_the_value() {
+        let copies = |source: &[i64], lost_below| {
+            let mut fixture =
+                source.iter().fold(expired_tombstone(true), |it, at| it.append(2, *at, 0, 7, AppendOrigin::Follower));
+            let replicas = &mut fixture.ledger.nodes.get_mut(&BrokerId(2)).expect("broker 2 runs").replicas;
+            replicas.get_mut(&orders()).expect("broker 2 has appended").lost_below = Offset(lost_below);
+            let copy = |fixture: Fixture<_>, at| {
+                let event = LogEvent::Appended {
+                    partition: orders(),
+                    base_offset: Offset(at),
+                    last_offset: Offset(at),
+                    leader_epoch: LeaderEpoch(0),
+                    crc: 7,
+                    producer_id: ProducerId::NONE,
+                    producer_epoch: ProducerEpoch(-1),
+                    base_sequence: Sequence::NONE,
+                    kind: BatchKind::Plain,
+                    origin: AppendOrigin::Follower,
+                };
+                fixture.observe(2, AnyEvent::Simulator(&ClusterEvent::FutureLog { broker: 2, event }))
+            };
+            [0, 2].into_iter().fold(fixture, copy).verdict.is_ok()
+        };
+        assert!(copies(&[0], 2));
+        assert!(!copies(&[0], 0) && !copies(&[2], 2));
+    }
+
+    #[test]
+    fn check_allows_skipping_tombstone_that_a_duplicate_may_have_superseded() {
+        assert!(copies(false, &[0, 2]).is_ok());
+    }
+}

@@ -1,0 +1,568 @@
+//! Pure. Retention and DeleteRecords (KAFKA-5634, KIP-107):
+//!
+//! - A record that is deleted from the start of a log is committed, and is either past retention or covered by a
+//!   request.
+//! - The log start offset never decreases while the broker runs.
+//! - When DeleteRecords is acknowledged, every replica that stayed in the ISR has applied it, and no replica that was
+//!   live at the time later becomes leader with the deleted records.
+
+use crate::{
+    event::{
+        ClientEvent, ClusterEvent, RecordTag,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::{Exemption, Ledger},
+};
+use broker_event::ReplicaEvent;
+use metadata::record::{ConfigResource, Record};
+use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::LogEvent;
+
+/// How long after it was sent a DeleteRecords request may take effect, in nanoseconds. The client retries for 10
+/// seconds, and the network and paused brokers add delay.
+const IN_FLIGHT_MAX: u64 = 40_000_000_000;
+
+/// Checks every change of a log start offset against retention and DeleteRecords requests.
+#[derive(Default)]
+pub struct DeletionIsAllowed {
+    /// The highest offset that DeleteRecords has requested for each partition.
+    requested: BTreeMap<TopicPartition, Offset>,
+    /// The time until which a request to delete all committed records may still take effect, in nanoseconds.
+    delete_all_until: BTreeMap<TopicPartition, u64>,
+    /// The smallest retention limits that each topic has ever had, because brokers see config changes late.
+    retention: BTreeMap<TopicId, Retention>,
+    /// The configs that each topic has had ever since its creation.
+    overridden: BTreeSet<(TopicId, String)>,
+    /// The replicas that must apply the latest DeleteRecords request before it is acknowledged.
+    pending: BTreeMap<TopicPartition, Option<PendingDeletion>>,
+    /// The send time of each unacknowledged record, in nanoseconds.
+    sent_at: BTreeMap<RecordTag, u64>,
+    /// The send time of each record that was acknowledged with acks=all and has not been deleted.
+    kept: BTreeMap<TopicPartition, BTreeMap<Offset, u64>>,
+    /// The offset up to which a broker with an unreliable clock has deleted. Acknowledgements for lower offsets may
+    /// still arrive.
+    deleted_by_wrong_clock: BTreeMap<TopicPartition, Offset>,
+    /// The log start offset of each replica, in the current incarnation of its broker.
+    starts: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    /// The minimum log start offset with which a replica may become leader, given the deletions acknowledged while it
+    /// was live.
+    min_start: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    /// The highest offset up to which any replica has deleted.
+    max_deleted: BTreeMap<TopicPartition, Offset>,
+    /// The start time of each broker that started while its clock was ahead, and therefore cannot detect that.
+    started_with_wrong_clock: BTreeMap<i32, u64>,
+}
+
+/// A topic's retention limits.
+#[derive(Clone, Copy, Default)]
+struct Retention {
+    /// `retention.ms`, if set.
+    ms: Option<u64>,
+    /// `retention.bytes`, if set.
+    bytes: Option<u64>,
+}
+
+impl Retention {
+    /// Returns why retention does not permit a deletion that leaves `kept_bytes` and whose newest record is
+    /// `youngest_ms` old, or `None` if it does.
+    fn forbids(self, kept_bytes: Option<u64>, youngest_ms: Option<u64>) -> Option<String> {
+        let is_old = self.ms.is_some_and(|ms| youngest_ms.is_none_or(|age_ms| age_ms >= ms));
+        let is_too_much = self.bytes.is_some_and(|bytes| kept_bytes.is_none_or(|kept_bytes| kept_bytes >= bytes));
+        if is_old || is_too_much {
+            return None;
+        }
+        let by_age = self
+            .ms
+            .zip(youngest_ms)
+            .map(|(ms, age_ms)| format!("but a deleted record is {age_ms} ms old and retention.ms is {ms}"));
+        let by_size = self
+            .bytes
+            .zip(kept_bytes)
+            .map(|(bytes, kept_bytes)| format!("but only {kept_bytes} bytes remain and retention.bytes is {bytes}"));
+        let reasons: Vec<String> = by_age.into_iter().chain(by_size).collect();
+        Some(if reasons.is_empty() {
+            "but no client requested it and the topic has unlimited retention".into()
+        } else {
+            reasons.join(", ")
+        })
+    }
+}
+
+/// A DeleteRecords request that was sent while the brokers of all replicas had current metadata.
+struct PendingDeletion {
+    /// The leader epoch at the time of the request.
+    leader_epoch: LeaderEpoch,
+    /// The replicas that have stayed in the ISR since the request, with their broker epochs.
+    in_sync: BTreeMap<BrokerId, BrokerEpoch>,
+}
+
+impl DeletionIsAllowed {
+    fn check_start_advanced(
+        &mut self,
+        ledger: &Ledger,
+        broker: BrokerId,
+        tp: TopicPartition,
+        (to, kept_bytes): (Offset, u64),
+    ) -> Result<(), String> {
+        let committed = ledger.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.highest_high_watermark);
+        if to > committed {
+            return Err(format!(
+                "{tp}: broker {broker} deletes up to {to}, but offsets from {committed} on are not committed"
+            ));
+        }
+        let before = self.starts.insert((broker, tp), to);
+        if before.is_some_and(|before| before > to) {
+            return Err(format!("{tp}: log start offset of broker {broker} decreased from {before:?} to {to}"));
+        }
+        if self.delete_all_until.get(&tp).is_some_and(|until| ledger.now <= *until) {
+            self.note_request(tp, to);
+        }
+        let requested = self.requested.get(&tp).is_some_and(|requested| *requested >= to);
+        // A follower deletes up to its leader's log start offset, and may keep fewer bytes because its segment
+        // boundaries differ.
+        let is_first = self.max_deleted.get(&tp).is_none_or(|max_deleted| *max_deleted < to);
+        if is_first {
+            self.max_deleted.insert(tp, to);
+        }
+        let youngest = self.youngest_deleted(ledger, broker, tp, to);
+        if requested || ledger.image.topic(tp.topic_id).is_none() {
+            return Ok(());
+        }
+        // Topics without a retention config use the broker default.
+        let (own, (ms, bytes)) =
+            (self.retention.get(&tp.topic_id).copied().unwrap_or_default(), ledger.default_retention);
+        let lower = |name: &str, own: Option<u64>, default: Option<u64>| {
+            own.into_iter().chain(default.filter(|_| !self.overridden.contains(&(tp.topic_id, name.into())))).min()
+        };
+        let retention =
+            Retention { ms: lower("retention.ms", own.ms, ms), bytes: lower("retention.bytes", own.bytes, bytes) };
+        let forbids = |age_ms| retention.forbids(is_first.then_some(kept_bytes), age_ms);
+        let is_clock_error = || forbids(youngest.map(|(age_ms, error_ms)| age_ms + error_ms)).is_none();
+        match forbids(youngest.map(|(age_ms, _)| age_ms)) {
+            Some(_) if is_clock_error() && ledger.exempt(Exemption::ClockError) => Ok(()),
+            Some(reason) => Err(format!("{tp}: broker {broker} deletes up to {to}, {reason}")),
+            None => Ok(()),
+        }
+    }
+
+    fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: u64) -> Result<(), String> {
+        match event {
+            ClientEvent::DeletionInvoked { tp, before } => {
+                let Some(tp) = ledger.resolve_name(tp) else { return Ok(()) };
+                match before {
+                    Some(before) => self.note_request(tp, *before),
+                    None => drop(self.delete_all_until.insert(tp, at + IN_FLIGHT_MAX)),
+                }
+                self.pending.insert(tp, awaited(ledger, tp));
+            }
+            ClientEvent::DeletionAcknowledged { tp, low_watermark } => {
+                let Some(tp) = ledger.resolve_name(tp) else { return Ok(()) };
+                self.raise_min_start(ledger, tp, *low_watermark);
+                return self.acknowledged(ledger, tp, *low_watermark);
+            }
+            ClientEvent::SendInvoked { tag, .. } => drop(self.sent_at.insert(*tag, at)),
+            ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true } => {
+                if let Some(sent_at) = self.sent_at.remove(tag) {
+                    self.kept.entry(to.by_id()).or_default().insert(*offset, sent_at);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the age of the newest record that the first deletion up to `to` removes, and by how much the broker may
+    /// overestimate it, in milliseconds. A broker whose clock jumps while it runs must detect the jump, so only drift, a
+    /// start during a jump, and timestamps from a broker's clock count.
+    fn youngest_deleted(
+        &mut self,
+        ledger: &Ledger,
+        broker: BrokerId,
+        tp: TopicPartition,
+        to: Offset,
+    ) -> Option<(u64, u64)> {
+        let kept = self.kept.entry(tp).or_default();
+        let rest = kept.split_off(&to);
+        let deleted = std::mem::replace(kept, rest);
+        let exempt = self.deleted_by_wrong_clock.get(&tp).copied().unwrap_or_default();
+        let sent_at = deleted.range(exempt..).map(|(_, sent_at)| *sent_at).max();
+        let own_ms = match self.started_with_wrong_clock.get(&broker.0) {
+            Some(started_at) => ledger.clock_error(broker, *started_at).ahead_ms,
+            None => ledger.clock_error(broker, 0).drift_ms,
+        };
+        let of_timestamps = uses_log_append_time(ledger, tp).then(|| ledger.timestamp_error_ms(sent_at.unwrap_or(0)));
+        let error_ms = own_ms + of_timestamps.unwrap_or(0);
+        if error_ms > 0 {
+            self.deleted_by_wrong_clock.insert(tp, to.max(exempt));
+        }
+        Some((ledger.now.saturating_sub(sent_at?) / 1_000_000, error_ms))
+    }
+
+    /// Notes that a client requested the deletion of all records below an offset.
+    fn note_request(&mut self, tp: TopicPartition, before: Offset) {
+        let requested = self.requested.entry(tp).or_default();
+        *requested = (*requested).max(before);
+    }
+
+    /// Tracks the smallest retention limits of each topic.
+    fn config_changed(&mut self, ledger: &Ledger) {
+        if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value }, _)) = &ledger.new_record
+            && let Some(topic) = ledger.image.topic_by_name(topic)
+        {
+            if value.is_none() {
+                self.overridden.remove(&(topic.id, name.clone()));
+            } else if topic.partitions().next().is_none() {
+                self.overridden.insert((topic.id, name.clone()));
+            }
+        }
+        if let Some((_, Record::Config { resource: ConfigResource::Topic(topic), name, value: Some(value) }, _)) =
+            &ledger.new_record
+            && name.starts_with("retention.")
+            && value != "-1"
+            && let Some(topic) = ledger.image.topic_by_name(topic)
+        {
+            let Retention { ms, bytes } = self.retention.entry(topic.id).or_default();
+            let shortest = if name == "retention.ms" { ms } else { bytes };
+            let value = value.parse().unwrap_or(0);
+            *shortest = Some(shortest.map_or(value, |shortest| shortest.min(value)));
+        }
+    }
+
+    /// Stops waiting for replicas that leave the ISR, because they may rejoin before they apply the deletion.
+    fn isr_changed(&mut self, ledger: &Ledger) {
+        let Some((_, Record::PartitionChange { topic_id, partition, isr: Some(isr), .. }, _)) = &ledger.new_record
+        else {
+            return;
+        };
+        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+        for awaited in self.pending.get_mut(&tp).into_iter().flatten() {
+            awaited.in_sync.retain(|replica, _| isr.contains(replica));
+        }
+    }
+
+    /// Checks that every replica that stayed in the ISR has deleted up to the acknowledged low watermark.
+    fn acknowledged(&mut self, ledger: &Ledger, tp: TopicPartition, low_watermark: Offset) -> Result<(), String> {
+        let Some(awaited) = self.pending.get_mut(&tp).and_then(Option::take) else { return Ok(()) };
+        if ledger.image.partition(tp).is_none_or(|state| state.leader_epoch != awaited.leader_epoch) {
+            return Ok(());
+        }
+        let is_live =
+            |replica: &BrokerId, epoch| ledger.nodes.get(replica).is_some_and(|node| node.broker_epoch == Some(epoch));
+        for (replica, _) in awaited.in_sync.into_iter().filter(|(replica, epoch)| is_live(replica, *epoch)) {
+            let start = ledger.replica(replica, tp).map_or(Offset::ZERO, |replica| replica.log_start_offset);
+            if start < low_watermark {
+                return Err(format!(
+                    "{tp}: deletion up to {low_watermark} was acknowledged, but the log of broker {replica}, \
+                     which stayed in the ISR, starts at {start}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn raise_min_start(&mut self, ledger: &Ledger, tp: TopicPartition, low_watermark: Offset) {
+        let Some(state) = ledger.image.partition(tp) else { return };
+        let start_of = |leader| ledger.replica(leader, tp).map(|replica| replica.log_start_offset);
+        let is_applied = ledger.deleted.get(&tp).is_some_and(|deleted| *deleted >= low_watermark);
+        if is_applied && state.leader.and_then(start_of).is_some_and(|start| start < low_watermark) {
+            // A stale leader applied the deletion to its own log only.
+            return;
+        }
+        for replica in state.replicas.iter().filter(|replica| ledger.is_current(**replica)) {
+            // The leader waits only for replicas that the controller considers live.
+            if ledger.image.is_active(*replica) && state.isr.contains(replica) {
+                let min_start = self.min_start.entry((*replica, tp)).or_default();
+                *min_start = (*min_start).max(low_watermark);
+            }
+        }
+    }
+}
+
+/// Returns whether the topic's records may have LogAppendTime timestamps.
+fn uses_log_append_time(ledger: &Ledger, tp: TopicPartition) -> bool {
+    let topic = ledger.image.topic(tp.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
+    let own = topic.and_then(|topic| ledger.image.configs.get(&topic, "message.timestamp.type"));
+    own == Some("LogAppendTime") || ledger.server_properties.contains("log.message.timestamp.type")
+}
+
+/// Returns the replicas that must apply a new DeleteRecords request. Returns `None` if a broker has stale metadata: it
+/// may receive the request and wait for a different set of replicas.
+fn awaited(ledger: &Ledger, tp: TopicPartition) -> Option<PendingDeletion> {
+    let state = ledger.image.partition(tp)?;
+    let is_up_to_date = state.replicas.iter().all(|replica| ledger.has_all_metadata(*replica));
+    let epoch = |replica: &BrokerId| Some((*replica, ledger.nodes.get(replica)?.broker_epoch?));
+    let in_sync = state.isr.iter().filter(|replica| ledger.is_current(**replica)).filter_map(epoch).collect();
+    is_up_to_date.then_some(PendingDeletion { leader_epoch: state.leader_epoch, in_sync })
+}
+
+impl Invariant for DeletionIsAllowed {
+    fn name(&self) -> &'static str {
+        "deletion_is_allowed"
+    }
+
+    fn description(&self) -> &'static str {
+        "62: only committed records are deleted, by retention or on request, and they stay deleted"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::CLIENT | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        self.config_changed(ledger);
+        self.isr_changed(ledger);
+        match observed.event {
+            AnyEvent::Client(event) => self.client_event(ledger, event, observed.at),
+            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
+                self.starts.retain(|(id, _), _| id.0 != *broker);
+                let error = ledger.clock_error(BrokerId(*broker), observed.at);
+                match error.ahead_ms > error.drift_ms {
+                    true => drop(self.started_with_wrong_clock.insert(*broker, observed.at)),
+                    false => drop(self.started_with_wrong_clock.remove(broker)),
+                }
+                Ok(())
+            }
+            // Only a clean shutdown is sure to checkpoint the log start offsets.
+            AnyEvent::Simulator(
+                ClusterEvent::Crashed { broker, .. }
+                | ClusterEvent::DiskReplaced { broker }
+                | ClusterEvent::DiskChanged { broker, .. },
+            ) => {
+                self.starts.retain(|(id, _), _| id.0 != *broker);
+                self.min_start.retain(|(id, _), _| id.0 != *broker);
+                Ok(())
+            }
+            // A follower may truncate below its log start offset if its leader never had the deleted records.
+            AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
+                self.starts.remove(&(broker, *partition));
+                if let Some(min_start) = self.min_start.get_mut(&(broker, *partition)) {
+                    *min_start = (*min_start).min(*to);
+                }
+                Ok(())
+            }
+            AnyEvent::Log(LogEvent::StartAdvanced { partition, to, kept_bytes }) => {
+                self.check_start_advanced(ledger, broker, *partition, (*to, *kept_bytes))
+            }
+            AnyEvent::Log(LogEvent::Restarted { partition, at }) if *at > ledger.deleted_below(*partition) => {
+                Err(format!("{partition}: broker {broker} resets its log to {at}, but no replica deleted that far"))
+            }
+            AnyEvent::Log(LogEvent::Restarted { partition, .. } | LogEvent::Deleted { partition }) => {
+                self.starts.remove(&(broker, *partition));
+                self.min_start.remove(&(broker, *partition));
+                Ok(())
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch_start_offset, .. }) => {
+                // After an unclean election, new records reuse the offsets of deleted ones.
+                if let Some(exempt) = self.deleted_by_wrong_clock.get_mut(partition) {
+                    *exempt = (*exempt).min(*leader_epoch_start_offset);
+                }
+                let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
+                match self.min_start.get(&(broker, *partition)) {
+                    Some(min_start) if start < *min_start => Err(format!(
+                        "{partition}: all live replicas deleted the records below {min_start}, but broker \
+                         {broker} became leader with log start offset {start}"
+                    )),
+                    _ => Ok(()),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, elected, in_sync, orders, orders_name};
+    use storage::event::AppendOrigin;
+
+    fn to(offset: i64) -> LogEvent {
+        leaves(offset, 0)
+    }
+
+    /// Advances the log start offset and leaves `kept_bytes` in the log.
+    fn leaves(offset: i64, kept_bytes: u64) -> LogEvent {
+        LogEvent::StartAdvanced { partition: orders(), to: Offset(offset), kept_bytes }
+    }
+
+    fn retention(name: &str, value: &str) -> Record {
+        let resource = ConfigResource::Topic("orders".into());
+        Record::Config { resource, name: name.into(), value: Some(value.into()) }
+    }
+
+    /// Three records, of which two are committed.
+    fn three_records() -> Fixture<DeletionIsAllowed> {
+        let fixture = Fixture::new(DeletionIsAllowed::default()).cluster();
+        let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
+        fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2])
+    }
+
+    fn requested(before: Option<i64>) -> Fixture<DeletionIsAllowed> {
+        three_records().client(ClientEvent::DeletionInvoked { tp: orders_name(), before: before.map(Offset) })
+    }
+
+    #[test]
+    fn check_fails_when_deletion_has_no_request_or_retention() {
+        assert!(requested(Some(2)).log(1, to(2)).verdict.is_ok());
+        assert!(requested(Some(1)).log(1, to(2)).verdict.is_err());
+        assert!(three_records().log(1, to(1)).verdict.is_err());
+        assert!(three_records().record(retention("retention.ms", "100")).log(1, to(1)).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_deletion_leaves_less_than_retention_bytes() {
+        let deletes =
+            |kept_bytes| three_records().record(retention("retention.bytes", "1000")).log(1, leaves(1, kept_bytes));
+        assert!(deletes(1000).verdict.is_ok());
+        assert!(deletes(999).verdict.is_err());
+        // A follower has different segment boundaries.
+        assert!(deletes(1000).log(2, leaves(1, 0)).verdict.is_ok());
+        assert!(deletes(1000).log(2, leaves(2, 0)).verdict.is_err());
+    }
+
+    /// Deletion is requested while all brokers have current metadata, and broker 1 applies it.
+    fn awaited() -> Fixture<DeletionIsAllowed> {
+        let fixture = three_records();
+        let next = fixture.ledger.image.offset();
+        let catch_up =
+            |fixture: Fixture<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
+        let fixture = (1..=3).fold(fixture, catch_up);
+        fixture.client(ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(2)) }).log(1, to(2))
+    }
+
+    #[test]
+    fn check_fails_when_deletion_is_acknowledged_before_isr_member_applies_it() {
+        let acknowledge = |fixture: Fixture<_>| {
+            fixture.client(ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) }).verdict
+        };
+        assert!(acknowledge(awaited().log(2, to(2)).log(3, to(2))).is_ok());
+        assert!(acknowledge(awaited().log(2, to(2))).is_err());
+        let out_of_range = ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(9)) };
+        let retry = ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(2)) };
+        let again = awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]));
+        let next = again.ledger.image.offset();
+        let catch_up =
+            |fixture: Fixture<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
+        let again = (1..=3).fold(again, catch_up).client(out_of_range).client(retry);
+        assert!(acknowledge(again).is_err());
+        // A replica that left the ISR in between may rejoin with its old log start offset.
+        assert!(acknowledge(awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]))).is_ok());
+        assert!(acknowledge(awaited().log(2, to(2)).inject(ClusterEvent::Crashed { broker: 3, power: false })).is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_leader_has_deleted_records_after_clean_restart() {
+        let begins_at = |offset| {
+            let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+            let deleted = requested(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged);
+            let restarted =
+                deleted.inject(ClusterEvent::Stopped { broker: 2 }).inject(ClusterEvent::Started { broker: 2 });
+            let (log_start_offset, log_end_offset) = (Offset(offset), Offset(3));
+            let opened = LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 };
+            restarted.log(2, opened).lead(2, 1, 3).verdict
+        };
+        assert!(begins_at(2).is_ok());
+        assert!(begins_at(0).is_err());
+    }
+
+    #[test]
+    fn delete_records_does_not_justify_deleting_later_records() {
+        let deletes = |broker, offset| requested(None).log(1, to(1)).wait(60).log(broker, to(offset)).verdict;
+        assert!(deletes(2, 1).is_ok());
+        assert!(deletes(1, 2).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_deleted_records_are_younger_than_retention_ms() {
+        let deletes = |after_s| {
+            three_records()
+                .record(retention("retention.ms", "5000"))
+                .invoked(1)
+                .acknowledged(1, 0)
+                .wait(after_s)
+                .log(1, to(1))
+                .verdict
+        };
+        assert!(deletes(6).is_ok());
+        assert!(deletes(4).is_err());
+    }
+
+    #[test]
+    fn check_allows_deletion_under_broker_default_retention() {
+        let deletes = |ms| {
+            let mut fixture = three_records().invoked(1).acknowledged(1, 0).wait(1);
+            fixture.ledger.default_retention = (ms, None);
+            fixture.log(1, to(1)).verdict
+        };
+        assert!(deletes(Some(500)).is_ok());
+        assert!(deletes(Some(5_000)).is_err() && deletes(None).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_uncommitted_records_are_deleted() {
+        assert!(requested(None).log(1, to(2)).verdict.is_ok());
+        assert!(requested(None).log(1, to(3)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_log_is_reset_past_undeleted_records() {
+        let begins = |fixture: Fixture<_>| fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(2) });
+        assert!(begins(requested(Some(2)).log(1, to(2))).verdict.is_ok());
+        assert!(begins(requested(Some(2)).log(1, to(1))).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_log_start_offset_decreases() {
+        assert!(requested(None).log(1, to(2)).log(1, to(1)).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_new_leader_still_has_deleted_records() {
+        let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+        let fixture = requested(Some(2)).log(1, to(2)).client(acknowledged);
+        assert!(fixture.lead(2, 1, 3).verdict.is_err());
+        let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+        assert!(requested(Some(2)).log(1, to(2)).log(2, to(2)).client(acknowledged).lead(2, 1, 3).verdict.is_ok());
+        let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+        let by_a_former_leader = requested(Some(2)).record(elected(2, None)).log(1, to(2)).client(acknowledged);
+        assert!(by_a_former_leader.lead(2, 1, 3).verdict.is_ok());
+        let acknowledged = ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) };
+        let by_no_broker = requested(Some(2)).record(elected(2, None)).client(acknowledged);
+        assert!(by_no_broker.lead(2, 1, 3).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_running_broker_deletes_young_records_after_clock_jump() {
+        let deletes = |restarts: bool, broker, offset_ms| {
+            let jump = ClusterEvent::ClockSet { broker, offset_ms, rate_ppm: 0 };
+            let fixture =
+                three_records().record(retention("retention.ms", "5000")).invoked(1).acknowledged(1, 0).inject(jump);
+            let fixture = if restarts { fixture.inject(ClusterEvent::Started { broker: 1 }) } else { fixture };
+            fixture.wait(1).log(1, to(1)).verdict
+        };
+        assert!(deletes(false, 1, 10_000).is_err());
+        assert!(deletes(true, 1, 10_000).is_ok(), "the broker cannot detect that its clock is wrong");
+        assert!(deletes(true, 1, 1_000).is_err(), "the jump is too small");
+        assert!(deletes(true, 2, 10_000).is_err(), "another broker's clock has jumped");
+    }
+
+    #[test]
+    fn check_allows_follower_to_repeat_deletion_by_leader_with_wrong_clock() {
+        let follower_deletes = |up_to, new_leader_end| {
+            let jump = ClusterEvent::ClockSet { broker: 1, offset_ms: 10_000, rate_ppm: 0 };
+            let fixture = three_records().record(retention("retention.ms", "5000")).invoked(1).invoked(2).inject(jump);
+            let fixture = fixture.inject(ClusterEvent::Started { broker: 1 }).log(1, to(1)).lead(3, 1, new_leader_end);
+            fixture.acknowledged(1, 0).acknowledged(2, 1).log(2, to(up_to)).verdict
+        };
+        assert!(follower_deletes(1, 2).is_ok());
+        assert!(follower_deletes(2, 2).is_err());
+        assert!(follower_deletes(1, 0).is_err(), "after an unclean election, offset 0 holds another record");
+    }
+}

@@ -1,0 +1,155 @@
+//! Pure. A move between log directories (KIP-113) completes, whatever the load and whatever retention deletes
+//! meanwhile, and producers get no error from it.
+//!
+//! A failing disk or a corrupt log may end a move. A throttled move has no deadline, because records may arrive faster
+//! than its throttle allows. A Produce request may fail only if the last step of the move has stalled.
+
+use super::calm::Calm;
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::{Exemption, Ledger},
+};
+use broker_event::{DirectoryAction, ReplicaEvent};
+use protocol::ids::{BrokerId, TopicPartition};
+use std::collections::BTreeMap;
+use storage::event::LogEvent;
+
+/// How long a move may take without faults, in nanoseconds. The controller must record it, so this covers a failover.
+const MOVE_MAX_NS: u64 = 15_000_000_000;
+/// How long a log must have been frozen before it rejects a Produce request, in nanoseconds.
+const STALL_MIN_NS: u64 = 5_000_000_000;
+/// The property that throttles moves.
+const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+
+/// Detects moves that are given up, do not end, or fail Produce requests.
+#[derive(Default)]
+pub struct MovesCompleteUnnoticed {
+    calm: Calm,
+    /// The start time of each move that must complete, in nanoseconds.
+    moves: BTreeMap<(BrokerId, TopicPartition), u64>,
+    /// The time at which each log was last frozen, in nanoseconds.
+    frozen_at: BTreeMap<(BrokerId, TopicPartition), u64>,
+}
+
+impl MovesCompleteUnnoticed {
+    fn check_action(
+        &mut self,
+        ledger: &Ledger,
+        key: (BrokerId, TopicPartition),
+        action: &DirectoryAction,
+    ) -> Result<(), String> {
+        let (broker, tp) = key;
+        match action {
+            DirectoryAction::MoveStarted if !self.calm.has_disk_errors(broker) => {
+                self.moves.insert(key, ledger.now);
+            }
+            DirectoryAction::Moved | DirectoryAction::MoveCancelled => drop(self.moves.remove(&key)),
+            DirectoryAction::MoveAborted if self.moves.remove(&key).is_some() && !ledger.is_corrupt(broker, tp) => {
+                return Err(format!(
+                    "{tp}: broker {broker} gives up its move, although its disks and its log are intact"
+                ));
+            }
+            DirectoryAction::Frozen => drop(self.frozen_at.insert(key, ledger.now)),
+            DirectoryAction::ProduceRejected
+                if self.frozen_at.get(&key).is_none_or(|at| ledger.now < at + STALL_MIN_NS) =>
+            {
+                return Err(format!("{tp}: broker {broker} rejects a Produce request because the replica is moving"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
+        let deadline = MOVE_MAX_NS + ledger.failover_allowance;
+        let is_late = |(_, since): &(_, &u64)| self.calm.duration(**since, ledger.now) > deadline;
+        let Some((&(broker, tp), _)) = self.moves.iter().find(is_late) else { return Ok(()) };
+        self.moves.remove(&(broker, tp));
+        let is_slowed = ledger.is_corrupt(broker, tp) || ledger.server_properties.contains(THROTTLE);
+        if is_slowed && ledger.exempt(Exemption::SlowMove) {
+            return Ok(());
+        }
+        Err(format!(
+            "{tp}: broker {broker} has not completed its move after {} s without faults",
+            deadline / 1_000_000_000
+        ))
+    }
+}
+
+impl Invariant for MovesCompleteUnnoticed {
+    fn name(&self) -> &'static str {
+        "moves_complete_unnoticed"
+    }
+
+    fn description(&self) -> &'static str {
+        "130: a move between log directories completes, and fails no Produce request"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => {
+                self.check_action(ledger, (observed.broker, *partition), action)?;
+            }
+            AnyEvent::Log(LogEvent::Deleted { partition }) => drop(self.moves.remove(&(observed.broker, *partition))),
+            AnyEvent::Simulator(event) => {
+                self.calm.observe(observed.at, event);
+                if let ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } = event {
+                    // The next incarnation starts the move again.
+                    self.moves.retain(|(id, _), _| id.0 != *broker);
+                }
+                self.moves.retain(|(id, _), _| !self.calm.has_disk_errors(*id));
+            }
+            _ => {}
+        }
+        self.check_deadlines(ledger)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::Impairment,
+        invariants::fixture::{Fixture, orders},
+    };
+
+    type Test = Fixture<MovesCompleteUnnoticed>;
+
+    fn act(fixture: Test, action: DirectoryAction) -> Test {
+        fixture.replica(1, ReplicaEvent::Directory { partition: orders(), action })
+    }
+
+    fn moving() -> Test {
+        act(Fixture::new(MovesCompleteUnnoticed::default()).cluster(), DirectoryAction::MoveStarted)
+    }
+
+    #[test]
+    fn check_fails_when_move_is_given_up_or_late_without_disk_errors() {
+        let impairs = Impairment::Nodes(vec![1]);
+        let disk_full = ClusterEvent::FaultBegan { id: 1, kind: "disk-full", what: String::new(), impairs };
+        assert!(act(moving(), DirectoryAction::MoveAborted).verdict.is_err());
+        assert!(act(moving().inject(disk_full), DirectoryAction::MoveAborted).verdict.is_ok());
+        assert!(moving().wait(20).inject(ClusterEvent::Settled).verdict.is_err());
+        assert!(act(moving(), DirectoryAction::Moved).wait(20).inject(ClusterEvent::Settled).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_produce_is_rejected_before_move_has_stalled() {
+        let rejected_after = |seconds| {
+            act(act(moving(), DirectoryAction::Frozen).wait(seconds), DirectoryAction::ProduceRejected).verdict
+        };
+        assert!(rejected_after(0).is_err() && rejected_after(10).is_ok());
+    }
+}

@@ -1,0 +1,226 @@
+//! Pure. The converse of `truncated_data_is_quarantined`: ordinary operations quarantine nothing, and the quarantined
+//! data of a repaired replica is deleted. Otherwise it would fill the disk.
+//!
+//! These are the causes of a quarantine:
+//!
+//! - The partition has had an unclean election or a corrupt replica, or the quorum was restored.
+//! - A power loss has left a gap in the log, after which the follower fetches the records again.
+//! - The broker finds a log at startup that is no longer assigned to it.
+//! - A follower outside the ISR starts its copy of a compacted log again.
+//! - The broker finds two logs of a partition, and the other one has every record of this one.
+
+use super::calm::Calm;
+use crate::{
+    event::{
+        ClusterEvent,
+        observed::{AnyEvent, EventKinds, ObservedEvent},
+    },
+    invariants::{Invariant, Reliance},
+    ledger::{Batch, Ledger},
+};
+use broker_event::{DirectoryAction, ReplicaEvent};
+use metadata::record::{LeaderRecoveryState, Record};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use storage::event::LogEvent;
+
+/// How long a repaired replica may keep its quarantined data without faults, in nanoseconds.
+const KEPT_MAX_NS: u64 = 5_000_000_000;
+
+/// Detects data that is quarantined without a cause, or for longer than its cause lasts.
+#[derive(Default)]
+pub struct QuarantineHasCause {
+    calm: Calm,
+    /// The partitions that have had an unclean election.
+    elected_uncleanly: BTreeSet<TopicPartition>,
+    /// The partitions that have had a corrupt replica.
+    corrupted: BTreeSet<TopicPartition>,
+    /// The partitions that a cleaner has worked on.
+    compacted: BTreeSet<TopicPartition>,
+    /// The replicas that the running incarnation of their broker has served.
+    served: BTreeSet<(BrokerId, TopicPartition)>,
+    /// The corrupt replicas with quarantined data, each with the time since which it is repaired, in nanoseconds.
+    repairs: BTreeMap<(BrokerId, TopicPartition), Option<u64>>,
+}
+
+impl QuarantineHasCause {
+    fn check_cause(&mut self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
+        // Without records, the directory is that of an earlier topic of the same name.
+        let Some(replica) = ledger.replica(broker, tp).filter(|replica| replica.log_end_offset > Offset::ZERO) else {
+            return Ok(());
+        };
+        if self.elected_uncleanly.contains(&tp) || ledger.is_quorum_restored() {
+            return Ok(());
+        }
+        let state = ledger.image_of(broker).partition(tp).filter(|state| state.replicas.contains(&broker));
+        // The leader may not have the records in a gap that was never committed.
+        let is_replaceable = replica.missing.iter().all(|(from, _)| *from < ledger.true_high_watermark(tp));
+        let has_gap = !replica.missing.is_empty();
+        let is_damaged = has_gap || ledger.is_corrupt(broker, tp);
+        if state.is_some() && is_damaged && is_replaceable && !self.calm.has_disk_errors(broker) {
+            self.repairs.insert((broker, tp), None);
+        }
+        let has_cause = match state {
+            Some(state) => {
+                has_gap
+                    || self.corrupted.contains(&tp)
+                    || (self.compacted.contains(&tp) && !state.isr.contains(&broker))
+            }
+            None => !self.served.contains(&(broker, tp)),
+        };
+        match has_cause {
+            true => Ok(()),
+            false => {
+                Err(format!("{tp}: broker {broker} quarantines records without an unclean election or corruption"))
+            }
+        }
+    }
+
+    fn check_repairs(&mut self, ledger: &Ledger) -> Result<(), String> {
+        for ((broker, tp), repaired_at) in &mut self.repairs {
+            let is_in_sync = ledger.image.partition(*tp).is_some_and(|state| state.isr.contains(broker));
+            *repaired_at = (is_in_sync && !ledger.is_corrupt(*broker, *tp)).then(|| repaired_at.unwrap_or(ledger.now));
+            if repaired_at
+                .is_some_and(|at| self.calm.duration(at, ledger.now) > KEPT_MAX_NS + ledger.failover_allowance)
+            {
+                return Err(format!("{tp}: broker {broker} is repaired and in sync, but keeps its quarantined data"));
+            }
+        }
+        Ok(())
+    }
+
+    fn metadata_changed(&mut self, ledger: &Ledger) {
+        let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.new_record else { return };
+        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+        let Some(state) = ledger.image.partition(tp) else { return };
+        let is_unclean = state.leader_recovery_state == LeaderRecoveryState::Recovering;
+        self.elected_uncleanly.extend(is_unclean.then_some(tp));
+        self.repairs.retain(|(id, of), _| *of != tp || (!is_unclean && state.replicas.contains(id)));
+    }
+
+    fn cluster_event(&mut self, event: &ClusterEvent) {
+        match event {
+            ClusterEvent::Corrupted { partition, .. } => drop(self.corrupted.insert(*partition)),
+            // A restart forgets the repairs.
+            ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => {
+                self.served.retain(|(id, _)| id.0 != *broker);
+                self.repairs.retain(|(id, _), _| id.0 != *broker);
+            }
+            _ => self.repairs.retain(|(id, _), _| !self.calm.has_disk_errors(*id)),
+        }
+    }
+}
+
+/// Checks that the log in use has the durable records of the second one, which the broker has quarantined.
+fn check_duplicate(ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Result<(), String> {
+    let quarantined = ledger.nodes.get(&broker).and_then(|node| node.second_logs.get(&tp));
+    let Some((kept, quarantined)) = ledger.replica(broker, tp).zip(quarantined) else { return Ok(()) };
+    let is_lost =
+        |batch: &&Batch| kept.log.at(batch.base_offset) != Some(batch) && !ledger.is_compacted_away(tp, batch);
+    let from = kept.log_start_offset.max(quarantined.log_start_offset);
+    match quarantined.log.between(from, quarantined.synced).iter().find(is_lost) {
+        Some(lost) if !ledger.is_corrupt(broker, tp) => Err(format!(
+            "{tp}: broker {broker} chooses between two logs, and quarantines the only one with its batch at offset {}",
+            lost.base_offset
+        )),
+        _ => Ok(()),
+    }
+}
+
+impl Invariant for QuarantineHasCause {
+    fn name(&self) -> &'static str {
+        "quarantine_has_cause"
+    }
+
+    fn description(&self) -> &'static str {
+        "131: a broker quarantines records only with a cause, and deletes them once its replica is repaired"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::Nothing
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::LOG | EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::SIMULATOR
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        self.metadata_changed(ledger);
+        match observed.event {
+            AnyEvent::Replica(ReplicaEvent::Quarantined { partition, .. }) => {
+                self.check_cause(ledger, (broker, *partition))?
+            }
+            AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => match action {
+                DirectoryAction::DuplicateQuarantined { .. } => check_duplicate(ledger, broker, *partition)?,
+                DirectoryAction::QuarantineDeleted => drop(self.repairs.remove(&(broker, *partition))),
+                _ => {}
+            },
+            AnyEvent::Replica(
+                ReplicaEvent::BecameLeader { partition, .. } | ReplicaEvent::BecameFollower { partition, .. },
+            ) => drop(self.served.insert((broker, *partition))),
+            AnyEvent::Log(LogEvent::Cleaned { partition, .. }) => drop(self.compacted.insert(*partition)),
+            AnyEvent::Simulator(event) => {
+                self.calm.observe(observed.at, event);
+                self.cluster_event(event);
+            }
+            _ => {}
+        }
+        self.check_repairs(ledger)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::DiskChange,
+        invariants::fixture::{Fixture, elected, in_sync, orders},
+    };
+    use storage::event::AppendOrigin;
+
+    type Test = Fixture<QuarantineHasCause>;
+
+    /// Broker 1 has one committed record.
+    fn with_record() -> Test {
+        let fixture = Fixture::new(QuarantineHasCause::default()).cluster().lead(1, 0, 0);
+        fixture.append(1, 0, 0, 7, AppendOrigin::Leader).high_watermark(1, 0, 1, &[1], &[1])
+    }
+
+    fn quarantine(fixture: Test) -> Test {
+        fixture.replica(1, ReplicaEvent::Quarantined { partition: orders(), from: Offset::ZERO })
+    }
+
+    fn act(fixture: Test, action: DirectoryAction) -> Test {
+        fixture.replica(1, ReplicaEvent::Directory { partition: orders(), action })
+    }
+
+    #[test]
+    fn check_fails_when_records_are_quarantined_after_clean_election() {
+        assert!(quarantine(with_record().record(elected(2, None))).verdict.is_err());
+        assert!(quarantine(with_record().record(elected(2, Some(LeaderRecoveryState::Recovering)))).verdict.is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_repaired_replica_keeps_its_quarantined_data() {
+        let repaired = || {
+            let corrupted = ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset::ZERO };
+            quarantine(with_record().inject(corrupted)).truncate(1, 1, 0).record(in_sync(&[1, 2, 3]))
+        };
+        let later = |fixture: Test| fixture.wait(10).inject(ClusterEvent::Settled).verdict;
+        assert!(later(repaired()).is_err());
+        assert!(later(act(repaired(), DirectoryAction::QuarantineDeleted)).is_ok());
+    }
+
+    #[test]
+    fn check_fails_when_quarantined_duplicate_has_other_records() {
+        let verdict = |crc| {
+            let synced = with_record().log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
+            let changes = [DiskChange::LogLeftBehind(orders()), DiskChange::DirectoryLost(vec![orders()])];
+            let changes = changes.map(|change| ClusterEvent::DiskChanged { broker: 1, change });
+            let fixture = changes.into_iter().fold(synced, Fixture::inject).append(1, 0, 0, crc, AppendOrigin::Leader);
+            act(fixture, DirectoryAction::DuplicateQuarantined { log_directory: String::new() }).verdict
+        };
+        assert!(verdict(7).is_ok() && verdict(8).is_err());
+    }
+}

@@ -1,0 +1,225 @@
+//! Pure. Idempotent producer: the committed batches of one producer in one partition have contiguous sequence numbers
+//! without duplicates. A new producer epoch starts at sequence zero, and so does the first batch of a partition
+//! (KIP-98, KIP-360, KAFKA-15591).
+//!
+//! Retention, compaction and the expiration of producer state do not excuse a gap, because this check remembers every
+//! committed batch. As in Kafka, a partition that has held records accepts any first sequence from a new producer
+//! (KIP-360), unless its transaction has version 2 (KAFKA-18202). Markers and a group's offsets have no sequence
+//! numbers, but a marker may start a new epoch. An expired producer may start an epoch again only if its coordinator
+//! has lost state. A producer may skip lost batches only if all of its earlier ones are deleted.
+
+use crate::{
+    event::observed::{EventKinds, ObservedEvent},
+    invariants::{Invariant, Reliance},
+    ledger::{Batch, Ledger},
+};
+use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
+use protocol::topic_name::OFFSETS_TOPIC;
+use std::collections::BTreeMap;
+use storage::event::BatchKind;
+use transactions::metadata::TransactionState;
+
+/// Detects gaps and duplicates in the sequence numbers of committed batches.
+#[derive(Default)]
+pub struct ProducerSequence {
+    /// The current epoch and the next expected sequence number of each producer, by partition.
+    next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
+    /// The offset after the latest batch of each producer, by partition.
+    ends: BTreeMap<(TopicPartition, ProducerId), Offset>,
+}
+
+impl Invariant for ProducerSequence {
+    fn name(&self) -> &'static str {
+        "producer_sequence"
+    }
+
+    fn description(&self) -> &'static str {
+        "38: a producer's committed batches have contiguous sequence numbers without duplicates"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let Some(tp) = ledger.newly_lost {
+            // The remaining batches were checked when they were committed, and a lost one leaves a gap.
+            self.next.retain(|(other, _), _| *other != tp);
+            self.ends.retain(|(other, _), _| *other != tp);
+            ledger.committed[&tp].log.all().iter().for_each(|batch| drop(self.append(ledger, &tp, batch)));
+            return Ok(());
+        }
+        ledger.newly_committed.iter().try_for_each(|(partition, batch)| self.append(ledger, partition, batch))
+    }
+}
+
+impl ProducerSequence {
+    /// Advances the producer's sequence, even if the batch does not continue it.
+    fn append(&mut self, ledger: &Ledger, partition: &TopicPartition, batch: &Batch) -> Result<(), String> {
+        if batch.producer_id == ProducerId::NONE {
+            return Ok(());
+        }
+        let key = (*partition, batch.producer_id);
+        let previous_end = self.ends.insert(key, batch.end());
+        if let BatchKind::Control(_) = batch.kind {
+            if self.next.get(&key).is_none_or(|(epoch, _)| *epoch < batch.producer_epoch) {
+                self.next.insert(key, (batch.producer_epoch, Sequence(0)));
+            }
+            return Ok(());
+        }
+        let is_transactional = batch.kind == BatchKind::Transactional;
+        if is_transactional && ledger.image.topic(partition.topic_id).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC)
+        {
+            return Ok(());
+        }
+        let has_version_2 = || {
+            let stored = ledger.transactions.of_producer(batch.producer_id).filter(|_| is_transactional);
+            stored.is_some_and(|stored| stored.state == TransactionState::Ongoing && stored.version.bumps_epoch())
+        };
+        let records = (batch.last_offset.0 - batch.base_offset.0 + 1) as i32;
+        let next = (batch.producer_epoch, batch.base_sequence.plus(records));
+        let last = self.next.insert(key, next);
+        let starts_again =
+            |last: (ProducerEpoch, Sequence)| last > (batch.producer_epoch, Sequence(0)) && batch.base_sequence.0 == 0;
+        if is_transactional && last.is_some_and(starts_again) && ledger.excuses_reused_epoch(batch.producer_id) {
+            return Ok(());
+        }
+        let expected = match last {
+            Some((epoch, sequence)) if epoch == batch.producer_epoch => Some(sequence),
+            Some((epoch, _)) if epoch > batch.producer_epoch => {
+                return Err(format!(
+                    "{partition}: producer {} wrote offset {} in epoch {}, after epoch {epoch}",
+                    batch.producer_id, batch.base_offset, batch.producer_epoch
+                ));
+            }
+            Some(_) => Some(Sequence(0)),
+            None if batch.base_offset > Offset::ZERO && !has_version_2() => None,
+            None => Some(Sequence(0)),
+        };
+        let Some(expected) = expected.filter(|expected| *expected != batch.base_sequence) else { return Ok(()) };
+        if previous_end.is_some_and(|end| ledger.excuses_sequence_gap(*partition, batch, expected, end)) {
+            return Ok(());
+        }
+        Err(format!(
+            "{partition}: producer {} wrote sequence {} at offset {}, but {expected} was expected",
+            batch.producer_id, batch.base_sequence, batch.base_offset
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders, producer, transaction};
+    use protocol::{
+        ids::LeaderEpoch,
+        transaction::{TransactionResult, TransactionVersion},
+    };
+    use storage::event::{AppendOrigin, LogEvent};
+    use transactions::metadata::TransactionMetadata;
+
+    fn batch(offset: i64, epoch: i16, sequence: i32) -> LogEvent {
+        LogEvent::Appended {
+            partition: orders(),
+            base_offset: Offset(offset),
+            last_offset: Offset(offset),
+            leader_epoch: LeaderEpoch(0),
+            crc: offset as u32,
+            producer_id: ProducerId(3),
+            producer_epoch: ProducerEpoch(epoch),
+            base_sequence: Sequence(sequence),
+            kind: BatchKind::Plain,
+            origin: AppendOrigin::Leader,
+        }
+    }
+
+    fn verdict(second: LogEvent) -> Result<(), String> {
+        let fixture = Fixture::new(ProducerSequence::default()).log(1, batch(0, 0, 0)).log(1, second);
+        fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2]).verdict
+    }
+
+    #[test]
+    fn check_fails_when_sequence_is_duplicated_or_skipped() {
+        assert!(verdict(batch(1, 0, 1)).is_ok());
+        assert!(verdict(batch(1, 0, 0)).is_err());
+        assert!(verdict(batch(1, 0, 2)).is_err());
+        assert!(verdict(batch(1, 1, 0)).is_ok());
+        assert!(verdict(batch(1, 1, 1)).is_err());
+    }
+
+    #[test]
+    fn check_requires_sequence_zero_from_new_producer_when_partition_is_empty() {
+        let first = |offset: i32, sequence| {
+            let write = |fixture: Fixture<_>, id, sequence| {
+                fixture.commit_batch(orders(), producer(id, 0), Sequence(sequence), BatchKind::Plain)
+            };
+            let fixture =
+                (0..offset).fold(Fixture::new(ProducerSequence::default()), |fixture, at| write(fixture, 3, at));
+            write(fixture, 4, sequence).verdict
+        };
+        assert!(first(0, 0).is_ok() && first(2, 0).is_ok());
+        assert!(first(0, 5).is_err() && first(2, 5).is_ok());
+    }
+
+    #[test]
+    fn check_restarts_sequence_only_after_marker_with_new_epoch() {
+        let next = |epoch, sequence| {
+            let fixture = Fixture::new(ProducerSequence::default()).cluster().data(producer(1, 0));
+            let fixture = fixture.marker(producer(1, epoch), TransactionResult::Commit);
+            fixture.commit_batch(orders(), producer(1, epoch), Sequence(sequence), BatchKind::Transactional).verdict
+        };
+        assert!(next(0, 1).is_ok() && next(1, 0).is_ok());
+        assert!(next(0, 0).is_err() && next(1, 1).is_err());
+    }
+
+    #[test]
+    fn check_requires_sequence_zero_from_new_producer_with_transaction_version_2() {
+        let first = |version| {
+            let ongoing = TransactionMetadata { version, ..transaction(TransactionState::Ongoing, producer(2, 0)) };
+            let fixture = Fixture::new(ProducerSequence::default()).cluster().data(producer(1, 0));
+            let fixture = fixture.stored_as("payments", Some(ongoing));
+            fixture.commit_batch(orders(), producer(2, 0), Sequence(5), BatchKind::Transactional).verdict
+        };
+        assert!(first(TransactionVersion::V0).is_ok() && first(TransactionVersion::V2).is_err());
+    }
+
+    #[test]
+    fn check_allows_gap_only_if_later_batches_are_lost_and_earlier_ones_are_deleted() {
+        let verdict = |kept, log_start, sequence| {
+            let write = |fixture: Fixture<_>, sequence| {
+                fixture.commit_batch(orders(), producer(1, 0), Sequence(sequence), BatchKind::Plain)
+            };
+            let fixture = (0..4).fold(Fixture::new(ProducerSequence::default()).cluster(), write);
+            let deleted = LogEvent::StartAdvanced { partition: orders(), to: Offset(log_start), kept_bytes: 0 };
+            write(fixture.truncate(1, 4, kept).log(1, deleted).elect_uncleanly(1, 0, kept), sequence).verdict
+        };
+        assert_eq!(verdict(2, 2, 4), Ok(()));
+        assert!(verdict(2, 1, 4).is_err(), "the leader has a batch of the producer");
+        assert!(verdict(4, 4, 6).is_err(), "nothing was lost");
+        assert!(verdict(2, 2, 1).is_err(), "a duplicate is not a gap");
+    }
+
+    #[test]
+    fn check_allows_epoch_to_start_again_only_if_producer_may_expire_and_has_lost_state() {
+        let verdict = |may_expire: bool, kept, (epoch, sequence)| {
+            let mut fixture = Fixture::new(ProducerSequence::default()).cluster();
+            fixture.ledger.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
+            let fixture = fixture.data(producer(1, 1)).marker(producer(1, 1), TransactionResult::Abort);
+            let fixture = fixture.commit_batch(orders(), producer(1, 1), Sequence(1), BatchKind::Transactional);
+            let fixture = fixture.truncate(1, 3, kept).elect_uncleanly(1, 0, kept);
+            let again =
+                fixture.commit_batch(orders(), producer(1, epoch), Sequence(sequence), BatchKind::Transactional);
+            again.verdict
+        };
+        for start in [(0, 0), (1, 0)] {
+            assert_eq!(verdict(true, 2, start), Ok(()), "{start:?}");
+            assert!(verdict(false, 2, start).is_err(), "{start:?}");
+            assert!(verdict(true, 3, start).is_err(), "{start:?}");
+        }
+        assert!(verdict(true, 2, (0, 3)).is_err() && verdict(true, 2, (1, 3)).is_err());
+    }
+}

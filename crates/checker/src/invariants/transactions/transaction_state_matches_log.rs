@@ -1,0 +1,106 @@
+//! Pure. Coordinator loading: a transaction coordinator loads the last state that was written for each transactional
+//! id, regardless of log compaction (`TransactionStateManager.loadTransactionMetadata`).
+//!
+//! Any record may be the last before a failover, but some are replaced within milliseconds. Each must therefore decode
+//! to the state that was written, whether or not a coordinator loads it (KAFKA-20310).
+//!
+//! Exemption: a write that failed may be in the log although the coordinator never reported it.
+
+use crate::{
+    event::observed::{AnyEvent, EventKinds, ObservedEvent},
+    invariants::{Invariant, Reliance},
+    ledger::Ledger,
+};
+use broker_event::TransactionEvent;
+use protocol::ids::Offset;
+use std::collections::BTreeMap;
+use transactions::record::TransactionRecord;
+
+/// Compares the state that a transaction coordinator loads with the uncompacted log.
+pub struct TransactionStateMatchesLog;
+
+impl Invariant for TransactionStateMatchesLog {
+    fn name(&self) -> &'static str {
+        "transaction_state_matches_log"
+    }
+
+    fn description(&self) -> &'static str {
+        "59: a transaction coordinator loads the state that was written, with or without compaction"
+    }
+
+    fn reliance(&self) -> Reliance {
+        Reliance::ReplicaState
+    }
+
+    fn check_kinds(&self) -> EventKinds {
+        EventKinds::REPLICA
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Coordinator(TransactionEvent::Written { records, .. }) = observed.event {
+            return records.iter().try_for_each(check_preserved);
+        }
+        let AnyEvent::Coordinator(TransactionEvent::Loaded { partition, end, stored, .. }) = observed.event else {
+            return Ok(());
+        };
+        let log = ledger.replica(observed.broker, *partition).map(|replica| replica.log.between(Offset::ZERO, *end));
+        let mut written = BTreeMap::new();
+        for batch in log.into_iter().flatten() {
+            let Some(records) = ledger.transactions.written(*partition, batch) else { return Ok(()) };
+            written.extend(records.iter().map(|record| (&record.id, record.metadata.as_ref())));
+        }
+        let last_written = |id| written.get(id).copied().flatten();
+        match written.keys().copied().chain(stored.keys()).find(|id| stored.get(*id) != last_written(*id)) {
+            Some(id) => Err(format!(
+                "{} loaded {partition} up to {end} and has {:?} for {id}, but {:?} was written",
+                observed.broker,
+                stored.get(id),
+                last_written(id)
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+fn check_preserved(record: &TransactionRecord) -> Result<(), String> {
+    let (key, value) = record.encode();
+    match TransactionRecord::decode(&key, value.as_deref()) {
+        Ok(decoded) if decoded == *record => Ok(()),
+        decoded => Err(format!("{record:?} was written, but a coordinator would load {decoded:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, STATE_PARTITION, producer, transaction};
+    use protocol::ids::LeaderEpoch;
+    use std::sync::Arc;
+    use transactions::metadata::{
+        TransactionMetadata,
+        TransactionState::{Empty, Ongoing},
+    };
+
+    #[test]
+    fn check_fails_when_loaded_state_is_not_last_written() {
+        let loads = |end, state: Option<_>| {
+            let fixture = Fixture::new(TransactionStateMatchesLog).cluster().stored(Empty, producer(1, 0));
+            let fixture = fixture.stored(Ongoing, producer(1, 0)).stored_as("payments", None);
+            let stored = state.map(|state| ("payments".into(), Arc::new(transaction(state, producer(1, 0)))));
+            let (partition, leader_epoch) = (STATE_PARTITION, LeaderEpoch(1));
+            let stored = Arc::new(stored.into_iter().collect());
+            let loaded = TransactionEvent::Loaded { partition, leader_epoch, end: Offset(end), stored };
+            fixture.observe(1, AnyEvent::Coordinator(&loaded)).verdict
+        };
+        assert!(loads(2, Some(Ongoing)).is_ok() && loads(3, None).is_ok());
+        assert!(loads(2, Some(Empty)).is_err() && loads(2, None).is_err() && loads(3, Some(Ongoing)).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_record_does_not_preserve_state() {
+        // The record of the state `Empty` has no partitions.
+        let metadata = TransactionMetadata { state: Empty, ..transaction(Ongoing, producer(1, 0)) };
+        let fixture = Fixture::new(TransactionStateMatchesLog).cluster().stored_as("payments", Some(metadata));
+        assert!(fixture.verdict.is_err());
+    }
+}

@@ -1,0 +1,208 @@
+//! Pure. The contents of `__transaction_state`: every batch that a transaction coordinator has appended, and the state
+//! of each transactional id according to the committed ones.
+
+use super::{Batch, CommittedLog, Ledger};
+use broker_event::TransactionEvent;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use transactions::{
+    metadata::{TransactionMetadata, TransactionState},
+    record::{TransactionRecord, TransactionalId},
+};
+
+/// The state of a transactional id, or `None` if it is unknown or has expired.
+type StoredState = Option<Arc<TransactionMetadata>>;
+
+/// A committed change to the state of one transactional id.
+#[derive(Clone, Debug)]
+pub struct TransactionTransition {
+    /// The transactional id.
+    pub id: TransactionalId,
+    /// The partition of `__transaction_state` that has the record.
+    pub partition: TopicPartition,
+    /// The previous state, or `None` if the id was unknown.
+    pub before: Option<Arc<TransactionMetadata>>,
+    /// The new state, or `None` if the id expired.
+    pub after: Option<Arc<TransactionMetadata>>,
+}
+
+/// The records of all partitions of `__transaction_state`.
+#[derive(Clone, Debug, Default)]
+pub struct TransactionLogs {
+    /// The transitions that the latest event committed.
+    pub newly_committed: Vec<TransactionTransition>,
+    /// The broker that appended the latest record.
+    pub last_writer: Option<BrokerId>,
+    /// Whether a batch with unknown contents was committed: a write that failed may be in the log, although its
+    /// broker never reported it. The state of the transactional ids is unknown from then on.
+    pub is_incomplete: bool,
+    /// The number of records that were appended with the successor of an exhausted producer id.
+    pub next_producer_ids: u64,
+    /// The number of records that were appended with each state.
+    counts: BTreeMap<TransactionState, u64>,
+    /// Every batch that was ever appended, by partition, leader epoch and base offset.
+    appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), Arc<[TransactionRecord]>>,
+    /// The offset up to which each partition's committed log has been applied to `stored`.
+    applied: BTreeMap<TopicPartition, Offset>,
+    /// The partitions that have had a failed write.
+    pub(super) failed: BTreeSet<TopicPartition>,
+    stored: BTreeMap<TransactionalId, Arc<TransactionMetadata>>,
+    /// When a coordinator last appended a record of each transactional id, and its state.
+    last_written: BTreeMap<TransactionalId, (u64, Option<TransactionState>)>,
+    /// Since when all those records of an id have had that state.
+    state_written_at: BTreeMap<TransactionalId, u64>,
+    /// The committed states of each transactional id, each with the time of its commit.
+    states: BTreeMap<TransactionalId, Vec<(u64, StoredState)>>,
+    /// The transactional id that last had each producer id.
+    owners: BTreeMap<ProducerId, TransactionalId>,
+}
+
+impl TransactionLogs {
+    /// Returns the records of a batch in a partition of `__transaction_state`, if a coordinator reported them.
+    pub fn written(&self, tp: TopicPartition, batch: &Batch) -> Option<&[TransactionRecord]> {
+        self.appended.get(&(tp, batch.leader_epoch, batch.base_offset)).map(AsRef::as_ref)
+    }
+
+    /// Records that a batch also exists with another leader epoch.
+    pub(super) fn copy_to_epoch(&mut self, tp: TopicPartition, batch: &Batch, leader_epoch: LeaderEpoch) {
+        if let Some(records) = self.written(tp, batch).map(Arc::from) {
+            self.appended.entry((tp, leader_epoch, batch.base_offset)).or_insert(records);
+        }
+    }
+
+    /// Returns the committed state of a transactional id.
+    pub fn get(&self, id: &str) -> Option<&TransactionMetadata> {
+        self.stored.get(id).map(AsRef::as_ref)
+    }
+
+    /// Returns the committed state of every transactional id.
+    pub fn all(&self) -> impl Iterator<Item = (&str, &TransactionMetadata)> {
+        self.stored.iter().map(|(id, metadata)| (&**id, &**metadata))
+    }
+
+    /// Returns when a coordinator last appended a record of a transactional id, in nanoseconds, and its state.
+    pub fn last_written(&self, id: &str) -> Option<(u64, Option<TransactionState>)> {
+        self.last_written.get(id).copied()
+    }
+
+    /// Returns whether a transactional id is still in its committed state: no other state has been appended since, even
+    /// if a later transaction has returned to this one.
+    pub fn is_in_committed_state(&self, id: &str) -> bool {
+        let Some((committed_at, Some(committed))) = self.states.get(id).and_then(|states| states.last()) else {
+            return false;
+        };
+        self.last_written(id).is_some_and(|(_, state)| state == Some(committed.state))
+            && self.state_written_at.get(id).is_some_and(|written_at| written_at <= committed_at)
+    }
+
+    /// Returns when a coordinator last appended any record, in nanoseconds.
+    pub fn written_at(&self) -> u64 {
+        self.last_written.values().map(|(at, _)| *at).max().unwrap_or(0)
+    }
+
+    /// Returns the committed states that a transactional id has had since the time `at`. `None` is no state.
+    pub fn states_since(&self, id: &str, at: u64) -> impl Iterator<Item = Option<&TransactionMetadata>> {
+        let states = self.states.get(id).map(Vec::as_slice).unwrap_or_default();
+        let first = states.partition_point(|(since, _)| *since < at).checked_sub(1);
+        let known = states[first.unwrap_or(0)..].iter().map(|(_, state)| state.as_deref());
+        first.is_none().then_some(None).into_iter().chain(known)
+    }
+
+    /// Records the time of the transitions that the latest event has committed.
+    pub(super) fn date_transitions(&mut self, now: u64) {
+        for change in &self.newly_committed {
+            self.states.entry(change.id.clone()).or_default().push((now, change.after.clone()));
+        }
+    }
+
+    /// Returns the number of records with this state that coordinators have appended.
+    pub fn count(&self, state: TransactionState) -> u64 {
+        self.counts.get(&state).copied().unwrap_or(0)
+    }
+
+    /// Returns the committed state of the transactional id that currently has this producer id.
+    pub fn of_producer(&self, producer_id: ProducerId) -> Option<&TransactionMetadata> {
+        let metadata = self.stored.get(self.owners.get(&producer_id)?)?;
+        (metadata.producer.id == producer_id).then_some(metadata)
+    }
+
+    /// Returns the transactional id that last had this producer id.
+    pub(super) fn owner_of(&self, producer_id: ProducerId) -> Option<&TransactionalId> {
+        self.owners.get(&producer_id)
+    }
+
+    /// Records that a partition's committed log now ends at `end`. The states of the ids with lost records are unknown.
+    pub(super) fn rewind(&mut self, tp: TopicPartition, end: Offset) {
+        self.applied.entry(tp).and_modify(|applied| *applied = end.min(*applied));
+    }
+
+    /// Applies the records that a partition has committed since the last call. A sole replica commits a batch before
+    /// its coordinator reports the records.
+    pub(super) fn apply_committed(&mut self, tp: TopicPartition, committed: &CommittedLog) {
+        let Some(applied) = self.applied.get_mut(&tp) else { return };
+        for batch in committed.log.between(*applied, committed.log.end()) {
+            let Some(records) = self.appended.get(&(tp, batch.leader_epoch, batch.base_offset)) else {
+                self.is_incomplete |= self.failed.contains(&tp);
+                return;
+            };
+            *applied = batch.end();
+            for TransactionRecord { id, metadata } in records.iter().filter(|record| !record.is_no_op()).cloned() {
+                self.owners.extend(metadata.as_ref().map(|metadata| (metadata.producer.id, id.clone())));
+                let before = match metadata.clone() {
+                    Some(metadata) => self.stored.insert(id.clone(), metadata),
+                    None => self.stored.remove(&id),
+                };
+                self.newly_committed.push(TransactionTransition { id, partition: tp, before, after: metadata });
+            }
+        }
+    }
+}
+
+/// Returns whether a transaction has begun and is not complete.
+pub fn is_in_progress(metadata: &TransactionMetadata) -> bool {
+    matches!(
+        metadata.state,
+        TransactionState::Ongoing | TransactionState::PrepareCommit | TransactionState::PrepareAbort
+    )
+}
+
+impl Ledger {
+    /// Returns the partitions of a transaction that exist.
+    pub fn partitions_of(&self, stored: &TransactionMetadata) -> impl Iterator<Item = TopicPartition> {
+        let all =
+            stored.partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)));
+        let existing = all.filter_map(|(topic, index)| self.current_partition(topic, index)).map(|tp| tp.by_id());
+        existing.filter(|tp| self.image.partition(*tp).is_some())
+    }
+
+    pub(super) fn coordinator_event(&mut self, broker: BrokerId, event: &TransactionEvent) {
+        let TransactionEvent::Written { partition, leader_epoch, base_offset, records, .. } = event else { return };
+        let logs = &mut self.transactions;
+        logs.last_writer = Some(broker);
+        for record in records.iter().filter(|record| !record.is_no_op()) {
+            let state = record.metadata.as_ref().map(|it| it.state);
+            if logs.last_written.insert(record.id.clone(), (self.now, state)).is_none_or(|(_, last)| last != state) {
+                logs.state_written_at.insert(record.id.clone(), self.now);
+            }
+        }
+        for metadata in records.iter().filter_map(|record| record.metadata.as_ref()) {
+            *logs.counts.entry(metadata.state).or_default() += 1;
+            logs.next_producer_ids += u64::from(metadata.next_producer_id.is_some());
+        }
+        logs.appended.insert((*partition, *leader_epoch, *base_offset), records.clone());
+        logs.applied.entry(*partition).or_default();
+        if let Some(committed) = self.committed.get(partition) {
+            logs.apply_committed(*partition, committed);
+        }
+    }
+
+    /// Returns whether a transaction is in progress, in a partition or at a coordinator.
+    pub fn has_transactions_in_progress(&self) -> bool {
+        let logs = &self.transactions;
+        self.open_transactions().next().is_some()
+            || !logs.is_incomplete && logs.stored.values().any(|metadata| is_in_progress(metadata))
+    }
+}

@@ -1,0 +1,436 @@
+//! Pure. Since when each node and partition has been undisturbed, and what each broker knew at an earlier time.
+//!
+//! A deadline counts from its cause, or from the end of the last disturbance of the parties that it needs, whichever
+//! is later. Faults on other nodes and links do not extend it. All times are in nanoseconds.
+
+use super::Ledger;
+use crate::event::{
+    ClusterEvent, Impairment,
+    observed::{AnyEvent, ObservedEvent},
+};
+use broker_event::{ReplicaEvent, TransactionEvent};
+use metadata::event::ControllerEvent;
+use metadata::{
+    image::Image,
+    record::{ConfigResource, LeaderRecoveryState, Record},
+};
+use protocol::topic_name::OFFSETS_TOPIC;
+use protocol::{
+    ids::{BrokerId, LeaderEpoch, MetadataOffset, Offset, TopicPartition},
+    transaction::TRANSACTION_STATE_TOPIC,
+};
+use scenario::{ClusterSpec, Scenario};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One second.
+pub const SECOND: u64 = 1_000_000_000;
+/// The end of a disturbance that still lasts. Adding timeouts to it does not overflow.
+pub const NEVER: u64 = u64::MAX / 4;
+/// How long after a fault has ended a message that it delayed may still arrive.
+pub const AFTERMATH_MAX: u64 = 11 * SECOND;
+/// The time for the delays that every run has: scheduling, disks, retry backoffs and `buggify!`.
+const SLACK: u64 = 3 * SECOND / 2;
+/// The waits that are part of ordinary operation, by which a deadline is extended as well.
+const WAITS: [&str; 3] = ["replica.fetch.wait.max.ms", "replica.fetch.backoff.ms", "group.initial.rebalance.delay.ms"];
+/// The number of network delays by which a deadline is extended as well.
+const DELAYS_MAX: u64 = 20;
+/// The kind of disturbance of a node whose process does not run.
+const DOWN: &str = "down";
+/// The kind of disturbance of a node whose clocks are ahead, behind, too fast or too slow.
+const WRONG_CLOCK: &str = "wrong clock";
+/// The faults that end a client's process. They delay none of its messages.
+const CLIENT_ENDS: [&str; 3] = ["client-kill", "client-loss", "client-exit"];
+/// The faults that damage files without naming the batch.
+const DAMAGING: [&str; 1] = ["corrupt-files"];
+/// The server properties and topic configs that limit the size of a batch.
+const BATCH_LIMITS: [&str; 4] = ["log.segment.bytes", "message.max.bytes", "segment.bytes", "max.message.bytes"];
+/// The disturbances during which no message of a node reaches the other nodes.
+const SILENCING: [&str; 3] = [DOWN, "pause", "isolate"];
+
+#[derive(Clone, Debug)]
+struct Disturbance {
+    /// The id of the fault, or `None` for [`DOWN`] and [`WRONG_CLOCK`].
+    id: Option<u32>,
+    kind: &'static str,
+    impairs: Impairment,
+    began_at: u64,
+    /// When its last effect ends.
+    until: u64,
+}
+
+impl Disturbance {
+    /// A link counts only if both ends are among `nodes`.
+    fn affects(&self, nodes: &[BrokerId]) -> bool {
+        let has = |id: &i32| nodes.contains(&BrokerId(*id));
+        match &self.impairs {
+            Impairment::Nodes(ids) | Impairment::Stale(ids) => ids.iter().any(has),
+            Impairment::Link(one, other) => has(one) && has(other),
+        }
+    }
+
+    /// TCP's backoff doubles, so a retransmission can follow the end of a fault by as long as the fault has lasted.
+    fn end(&mut self, now: u64, allowance: u64) {
+        let delays_messages = self.kind.starts_with("hold-") || self.kind.starts_with("late-");
+        let aftermath = if delays_messages { AFTERMATH_MAX } else { (now - self.began_at).min(AFTERMATH_MAX) };
+        self.until = now + aftermath + allowance;
+    }
+}
+
+/// The disturbances of a run, and the history of the brokers' views.
+#[derive(Clone, Debug, Default)]
+pub struct Health {
+    disturbances: Vec<Disturbance>,
+    cluster: ClusterSpec,
+    /// The sum of [`WAITS`] and of the network's delays.
+    waits: u64,
+    /// How much longer than usual the run's timeouts can make the effects of a fault last.
+    allowance: u64,
+    /// The time until which `buggify!` injects errors.
+    pub injects_until: u64,
+    /// When the metadata last changed.
+    pub metadata_changed_at: u64,
+    /// Whether a fault has damaged a file.
+    pub has_corruption: bool,
+    /// Whether a quota has been set.
+    pub has_had_quotas: bool,
+    /// Whether one of the scenario's topics has been compacted.
+    pub compacts: bool,
+    /// The lowest limit on the size of a batch that any node or any of the scenario's topics has had, in bytes.
+    pub batch_limit_min: u64,
+    /// When a config last changed.
+    configured_at: u64,
+    /// The active controller, and since when it has been.
+    pub active_controller: Option<(BrokerId, u64)>,
+    /// The nodes that have acted as controllers.
+    voters: BTreeSet<BrokerId>,
+    /// When the metadata of each partition, or its leader's view of the ISR, last changed.
+    changed_at: BTreeMap<TopicPartition, u64>,
+    /// The leader's log end offset at each follower's last fetch, and when a fetch last reached the one before.
+    fetches: BTreeMap<(BrokerId, TopicPartition), (Offset, u64)>,
+    /// `replica.lag.time.max.ms`.
+    replica_lag_max: u64,
+    /// When each replica last changed its role, or loaded a coordinator.
+    role_changed_at: BTreeMap<(BrokerId, TopicPartition), u64>,
+    /// The leader epoch in which each replica last loaded a coordinator.
+    loaded: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    /// The next offset of each image that a broker has published, with its time.
+    published: BTreeMap<BrokerId, Vec<(u64, MetadataOffset)>>,
+    /// Each high watermark that a replica has set as a leader, with its time.
+    high_watermarks: BTreeMap<(BrokerId, TopicPartition), Vec<(u64, Offset)>>,
+}
+
+/// Returns the last value of a history before the time `at`.
+fn value_at<T: Copy>(history: Option<&Vec<(u64, T)>>, at: u64) -> Option<T> {
+    let history = history?;
+    history[..history.partition_point(|(time, _)| *time < at)].last().map(|(_, value)| *value)
+}
+
+impl Health {
+    pub(super) fn configure(&mut self, scenario: &Scenario) {
+        self.cluster = scenario.cluster.clone();
+        let delays = DELAYS_MAX * self.cluster.delay_us.1 * 1_000;
+        self.waits = delays + WAITS.iter().map(|name| self.timeout(name)).sum::<u64>();
+        self.replica_lag_max = self.timeout("replica.lag.time.max.ms");
+        self.allowance = scenario.failover_allowance().as_nanos() as u64;
+        let of_nodes = self.cluster.nodes().into_iter().map(|id| self.cluster.properties_of(id));
+        let limits =
+            of_nodes.flat_map(|all| BATCH_LIMITS.map(|name| all.get(name)?.trim().parse::<u64>().ok())).flatten();
+        self.batch_limit_min = limits.fold(self.cluster.longest("message.max.bytes"), u64::min);
+        self.injects_until = if scenario.stress { NEVER } else { 0 };
+    }
+
+    /// Returns the highest value that a server property in milliseconds has on any node. This is slow: keep the result.
+    pub fn timeout(&self, property: &str) -> u64 {
+        self.cluster.longest(property) * 1_000_000
+    }
+
+    /// Returns the time since which nothing has disturbed these nodes or the links between them. It may be ahead.
+    pub fn calm_since(&self, nodes: &[BrokerId]) -> u64 {
+        self.disturbances.iter().filter(|it| it.affects(nodes)).map(|it| it.until).max().unwrap_or(0)
+    }
+
+    /// Like [`Self::calm_since`], for all nodes and clients.
+    pub fn all_calm_since(&self) -> u64 {
+        self.disturbances.iter().map(|it| it.until).max().unwrap_or(0)
+    }
+
+    /// Returns the time since which no message of a node can have reached the others, or [`NEVER`].
+    pub fn silent_since(&self, node: BrokerId) -> u64 {
+        let of_node = || self.disturbances.iter().filter(|it| it.affects(&[node]));
+        // An isolation can also cut off a group of nodes, which may include the controller.
+        let is_alone = |it: &Disturbance| self.voters.iter().all(|id| *id == node || !it.affects(&[*id]));
+        // A restart ends a pause early, and so does the end of an earlier one.
+        let may_end = |pause: &Disturbance, other: &Disturbance| {
+            other.id != pause.id && [DOWN, "pause"].contains(&other.kind) && other.until > pause.began_at
+        };
+        let lasts =
+            |it: &Disturbance| it.until == NEVER && (it.kind != "pause" || !of_node().any(|other| may_end(it, other)));
+        let silences = of_node().filter(|it| lasts(it) && SILENCING.contains(&it.kind) && is_alone(it));
+        let began_at = silences.map(|it| it.began_at).min().unwrap_or(NEVER);
+        of_node().filter(|it| it.began_at < began_at).map(|it| it.until).fold(began_at, u64::max)
+    }
+
+    /// Returns the high watermark that a replica had last set as a leader before the time `at`.
+    pub fn high_watermark_at(&self, broker: BrokerId, tp: TopicPartition, at: u64) -> Option<Offset> {
+        value_at(self.high_watermarks.get(&(broker, tp)), at)
+    }
+
+    fn begin(&mut self, id: Option<u32>, kind: &'static str, impairs: Impairment, now: u64) {
+        self.disturbances.push(Disturbance { id, kind, impairs, began_at: now, until: NEVER });
+    }
+
+    fn end_all(&mut self, kind: &str, node: BrokerId, now: u64) {
+        let lasts = |it: &&mut Disturbance| it.kind == kind && it.until == NEVER && it.affects(&[node]);
+        self.disturbances.iter_mut().filter(lasts).for_each(|it| it.until = now);
+    }
+
+    fn cluster_event(&mut self, event: &ClusterEvent, now: u64) {
+        match event {
+            ClusterEvent::FaultBegan { id, kind, impairs, .. } if !CLIENT_ENDS.contains(kind) => {
+                self.begin(Some(*id), kind, impairs.clone(), now);
+                self.has_corruption |= DAMAGING.contains(kind);
+            }
+            ClusterEvent::Corrupted { .. } => self.has_corruption = true,
+            ClusterEvent::FaultEnded { id, .. } => {
+                self.disturbances.iter_mut().filter(|it| it.id == Some(*id)).for_each(|it| it.end(now, self.allowance));
+            }
+            ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => {
+                self.begin(None, DOWN, Impairment::Nodes(vec![*broker]), now);
+                self.active_controller.take_if(|(active, _)| active.0 == *broker);
+            }
+            ClusterEvent::Started { broker } => {
+                let broker = BrokerId(*broker);
+                self.end_all(DOWN, broker, now);
+                self.published.entry(broker).or_default().push((now, MetadataOffset(0)));
+                self.loaded.retain(|(host, _), _| *host != broker);
+            }
+            ClusterEvent::ClockSet { broker, offset_ms, rate_ppm } => {
+                self.end_all(WRONG_CLOCK, BrokerId(*broker), now);
+                if (*offset_ms, *rate_ppm) != (0, 0) {
+                    self.begin(None, WRONG_CLOCK, Impairment::Nodes(vec![*broker]), now);
+                }
+            }
+            ClusterEvent::VotersChanged { voters } => self.voters = voters.iter().copied().map(BrokerId).collect(),
+            ClusterEvent::Healed => self.injects_until = self.injects_until.min(now),
+            _ => {}
+        }
+    }
+
+    fn replica_event(&mut self, broker: BrokerId, event: &ReplicaEvent, now: u64) {
+        match event {
+            ReplicaEvent::MetadataImage { next, .. } | ReplicaEvent::MetadataSnapshot { next, .. } => {
+                self.published.entry(broker).or_default().push((now, *next));
+            }
+            ReplicaEvent::HighWatermark { partition, leading: true, high_watermark, .. } => {
+                self.high_watermarks.entry((broker, *partition)).or_default().push((now, *high_watermark));
+            }
+            ReplicaEvent::BecameLeader { partition, high_watermark, .. } => {
+                self.high_watermarks.entry((broker, *partition)).or_default().push((now, *high_watermark));
+                self.role_changed_at.insert((broker, *partition), now);
+            }
+            ReplicaEvent::BecameFollower { partition, .. } | ReplicaEvent::Stopped { partition } => {
+                self.role_changed_at.insert((broker, *partition), now);
+            }
+            ReplicaEvent::IsrProposed { partition, .. } | ReplicaEvent::IsrCommitted { partition, .. } => {
+                self.changed_at.insert(*partition, now);
+            }
+            ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, .. } => {
+                self.coordinator_loaded((broker, *partition), *leader_epoch, now);
+            }
+            _ => {}
+        }
+    }
+
+    /// Records a fetch. The follower is caught up if it has what its leader had at its last fetch, or has now.
+    pub(super) fn follower_fetched(
+        &mut self,
+        follower: (BrokerId, TopicPartition),
+        fetch_offset: Offset,
+        leader_end: Offset,
+        now: u64,
+    ) {
+        let (end, caught_up_at) = self.fetches.entry(follower).or_insert((leader_end, 0));
+        if fetch_offset >= std::mem::replace(end, leader_end).min(leader_end) {
+            *caught_up_at = now;
+        }
+    }
+
+    fn coordinator_loaded(&mut self, replica: (BrokerId, TopicPartition), leader_epoch: LeaderEpoch, now: u64) {
+        self.loaded.insert(replica, leader_epoch);
+        self.role_changed_at.insert(replica, now);
+    }
+}
+
+impl Ledger {
+    pub(super) fn observe_health(&mut self, observed: &ObservedEvent<'_>) {
+        let (health, node, now) = (&mut self.health, observed.broker, observed.at);
+        if let Some((_, record, _)) = &self.new_record {
+            health.metadata_changed_at = now;
+            health.has_had_quotas |= self.image.security.quotas().next().is_some();
+            match record {
+                Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. } => {
+                    health.changed_at.insert(TopicPartition { topic_id: *topic_id, partition: *partition }, now);
+                }
+                Record::Config { resource, name, value } => {
+                    health.configured_at = now;
+                    let (value, is_own) = (value.as_deref(), |topic: &str| !topic.starts_with("__"));
+                    match (resource, name.as_str()) {
+                        (ConfigResource::Topic(topic), "cleanup.policy") if is_own(topic) => {
+                            health.compacts |= value.is_some_and(|policy| policy.contains("compact"));
+                        }
+                        (ConfigResource::Topic(topic), _) if !is_own(topic) => {}
+                        (_, name) if BATCH_LIMITS.contains(&name) => {
+                            let limit = value.and_then(|value| value.parse().ok());
+                            health.batch_limit_min = health.batch_limit_min.min(limit.unwrap_or(u64::MAX));
+                        }
+                        (ConfigResource::Group(group), "consumer.session.timeout.ms") => {
+                            let timeout_ms = value.and_then(|value| value.parse::<u64>().ok());
+                            let group = self.sessions.groups.entry(group.clone()).or_default();
+                            timeout_ms.into_iter().for_each(|ms| group.add_session_timeout(ms * 1_000_000));
+                        }
+                        _ => {}
+                    }
+                }
+                _ => {}
+            }
+        }
+        match observed.event {
+            AnyEvent::Simulator(event) => health.cluster_event(event, now),
+            AnyEvent::Replica(event) => health.replica_event(node, event, now),
+            AnyEvent::Coordinator(TransactionEvent::Loaded { partition, leader_epoch, .. }) => {
+                health.coordinator_loaded((node, *partition), *leader_epoch, now);
+            }
+            AnyEvent::Controller(ControllerEvent::Activated { .. }) => health.active_controller = Some((node, now)),
+            AnyEvent::Controller(ControllerEvent::Resigned { .. }) => {
+                health.active_controller.take_if(|(active, _)| *active == node);
+            }
+            AnyEvent::Controller(_) => drop(health.voters.insert(node)),
+            _ => {}
+        }
+    }
+
+    /// Returns the time by which every deadline is extended.
+    pub fn slack(&self) -> u64 {
+        SLACK + self.health.waits
+    }
+
+    /// Returns the image that a broker had published at the time `at`, if it had one that is still kept.
+    pub fn image_when(&self, broker: BrokerId, at: u64) -> Option<&Image> {
+        self.image_at(value_at(self.health.published.get(&broker), at)?)
+    }
+
+    /// Returns the kept images from the latest back to the one with this next offset.
+    pub fn images_back_to(&self, next: MetadataOffset) -> impl Iterator<Item = &Image> {
+        self.images.range(next..).rev().map(|(_, image)| image)
+    }
+
+    /// Returns whether a partition stores the state of a coordinator.
+    pub fn has_coordinator(&self, tp: TopicPartition) -> bool {
+        self.image.topic(tp.topic_id).is_some_and(|it| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&&*it.name))
+    }
+
+    /// Returns when a replica last became a leader or a follower, stopped, or loaded its coordinator.
+    pub fn role_changed_at(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
+        self.health.role_changed_at.get(&(broker, tp)).copied().unwrap_or(0)
+    }
+
+    /// Returns the time since which an undisturbed broker has led a partition in its current leader epoch, with its
+    /// coordinator loaded if it has one, or [`NEVER`].
+    pub fn leading_since(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
+        let leads = self.image.partition(tp).is_some_and(|state| {
+            state.leader == Some(broker)
+                && state.leader_recovery_state == LeaderRecoveryState::Recovered
+                && self.replica(broker, tp).is_some_and(|replica| replica.leading == Some(state.leader_epoch))
+                && (!self.has_coordinator(tp) || self.health.loaded.get(&(broker, tp)) == Some(&state.leader_epoch))
+        });
+        let since = self.role_changed_at(broker, tp).max(self.health.calm_since(&[broker]));
+        if leads && !self.is_corrupt(broker, tp) && !self.has_permanent_loss(tp) { since } else { NEVER }
+    }
+
+    /// Returns the time since which a partition's leader and ISR have been able to commit records, or [`NEVER`].
+    pub fn committing_since(&self, tp: TopicPartition) -> u64 {
+        let isr = self.image.partition(tp).map(|state| &state.isr[..]).unwrap_or_default();
+        self.writable_since(tp).max(self.health.calm_since(isr)).max(self.waits_for_joining_until(tp))
+    }
+
+    /// Returns the time until which a disturbed follower outside the ISR may hold back the high watermark. A leader waits
+    /// for an unfenced follower that has recently caught up (`Partition.shouldWaitForReplicaToJoinIsr`).
+    fn waits_for_joining_until(&self, tp: TopicPartition) -> u64 {
+        let Some((state, leader)) = self.image.partition(tp).and_then(|state| Some((state, state.leader?))) else {
+            return 0;
+        };
+        let until = |id: &BrokerId| {
+            let (_, caught_up_at) = self.health.fetches.get(&(*id, tp))?;
+            // It may have been in the ISR until the last change, and the fetches of an idle member have no events.
+            let changed_at = self.health.changed_at.get(&tp).unwrap_or(&0);
+            let recent_until = caught_up_at.max(changed_at) + self.health.replica_lag_max;
+            Some(recent_until.min(self.health.calm_since(&[leader, *id])))
+        };
+        let joining = state.replicas.iter().filter(|id| !state.isr.contains(id) && self.image.is_active(**id));
+        joining.filter_map(until).max().unwrap_or(0)
+    }
+
+    /// Returns the time since which a partition's leader has accepted records with `acks=all`, or [`NEVER`].
+    pub fn writable_since(&self, tp: TopicPartition) -> u64 {
+        let Some((state, leader)) = self.image.partition(tp).and_then(|state| Some((state, state.leader?))) else {
+            return NEVER;
+        };
+        let min_isr = self.effective_min_isr(tp).max(self.min_isr.get(&tp).copied().unwrap_or(1));
+        let is_agreed = self.replica(leader, tp).is_some_and(|replica| {
+            replica.maximal_isr.len() == state.isr.len() && state.isr.iter().all(|id| replica.isr.contains(id))
+        });
+        if !is_agreed || state.isr.len() < min_isr {
+            return NEVER;
+        }
+        let changed_at = self.health.changed_at.get(&tp).copied().unwrap_or(0).max(self.health.configured_at);
+        self.leading_since(leader, tp).max(changed_at)
+    }
+
+    /// Returns the time since which the quorum has been able to decide for `parties` without the node `without`.
+    pub fn deciding_since(&self, parties: &[BrokerId], without: BrokerId) -> u64 {
+        let Some((_, since)) = self.health.active_controller.filter(|(active, _)| *active != without) else {
+            return NEVER;
+        };
+        let mut nodes: Vec<BrokerId> = self.health.voters.iter().copied().filter(|id| *id != without).collect();
+        if 2 * nodes.len() <= self.controllers || !self.catching_up.is_empty() {
+            return NEVER;
+        }
+        nodes.extend(parties);
+        since.max(self.health.calm_since(&nodes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, NoInvariant, in_sync, orders};
+    use protocol::ids::BrokerEpoch;
+    use storage::event::AppendOrigin;
+
+    #[test]
+    fn follower_outside_isr_delays_commits_only_while_it_is_disturbed_and_has_caught_up() {
+        let is_committing = |link, fetch_offset, silent_seconds| {
+            let fixture = Fixture::new(NoInvariant).cluster().record(in_sync(&[1, 2]));
+            let mut fixture = fixture
+                .lead(1, 0, 0)
+                .append(1, 0, 0, 9, AppendOrigin::Leader)
+                .high_watermark(1, 0, 0, &[1, 2], &[1, 2])
+                .wait(5);
+            fixture.ledger.health.replica_lag_max = 2 * SECOND;
+            let slow = ClusterEvent::FaultBegan { id: 1, kind: "slow-link", what: String::new(), impairs: link };
+            let fetched = || ReplicaEvent::FollowerFetched {
+                partition: orders(),
+                leader_epoch: LeaderEpoch(0),
+                follower: BrokerId(3),
+                broker_epoch: BrokerEpoch(3),
+                fetch_offset: Offset(fetch_offset),
+            };
+            let ledger = fixture.inject(slow).replica(1, fetched()).ledger;
+            ledger.committing_since(orders()) <= ledger.now + silent_seconds * SECOND
+        };
+        assert!(!is_committing(Impairment::Link(3, 1), 1, 1));
+        assert!(is_committing(Impairment::Link(3, 1), 0, 0));
+        assert!(is_committing(Impairment::Link(3, 1), 1, 3));
+        assert!(is_committing(Impairment::Link(3, 2), 1, 0));
+    }
+}
