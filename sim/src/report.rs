@@ -91,8 +91,8 @@ fn settings(scenario: &Scenario, topic: &TopicSpec) -> Vec<String> {
 }
 
 fn failure(RunFailure { kind, name, what, at_seconds, .. }: &RunFailure) -> Value {
-    let invariant = invariants::all().into_iter().find(|invariant| invariant.name() == name.as_str());
-    let description = invariant.map(|invariant| invariant.description());
+    let invariant = invariants::all().into_iter().find(|invariant| invariant.name == name.as_str());
+    let description = invariant.map(|invariant| invariant.description);
     // The page shows the description separately, and without the number that precedes it.
     let what = description.and_then(|text| what.strip_suffix(&format!(" (invariant {text})"))).unwrap_or(what);
     let guarantee = description.map(|text| text.split_once(": ").map_or(text, |(_, statement)| statement));

@@ -3,12 +3,13 @@
 //! An invariant reads events and the [`Ledger`], never a broker's internal state.
 
 use crate::{
-    event::observed::{EventKinds, ObservedEvent},
+    event::observed::{AnyEvent, EventKind, ObservedEvent},
     ledger::Ledger,
 };
-use history::outcomes::RecordRemoval;
+use history::{outcomes::RecordRemoval, transactions::AnomalyKind};
 use std::fmt;
 
+mod checks;
 mod clients;
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -20,68 +21,77 @@ mod security;
 mod storage;
 mod transactions;
 
-pub use reliance::Reliance;
+use checks::{Check, CheckSource};
+use reliance::Reliance;
 
 /// A property of the cluster that holds in every run, except for the data that its faults have destroyed.
-pub trait Invariant {
-    /// Returns the invariant's file name, which identifies it in reports and mutants.
-    fn name(&self) -> &'static str;
+#[derive(Clone, Copy)]
+pub struct Invariant {
+    /// The invariant's file name, which identifies it in reports and mutants.
+    pub name: &'static str,
+    /// A one-line statement of the invariant, prefixed with its number in `docs/invariants.md`.
+    pub description: &'static str,
+    /// The data whose loss excuses a failed check.
+    reliance: Reliance,
+    /// Whether the invariant holds after a restore of the controllers. A restore reuses metadata offsets and broker
+    /// epochs, and its ISRs are stale until a broker reports it.
+    holds_after_quorum_restore: bool,
+    in_history: InHistory,
+    /// The kinds of events for which [`Check::precheck`] is called. Most invariants need none.
+    precheck_kinds: &'static [EventKind],
+    /// The kinds of events for which [`Check::check`] is called.
+    check_kinds: &'static [EventKind],
+    source: CheckSource,
+}
 
-    /// Returns a one-line statement of the invariant, prefixed with its number in `docs/invariants.md`.
-    fn description(&self) -> &'static str;
+/// The clusters on which the client history alone decides an invariant.
+#[derive(Clone, Copy)]
+enum InHistory {
+    Never,
+    /// Those that remove no records.
+    WithoutRemoval,
+    /// Those that remove records only by log compaction.
+    WithoutDeletion,
+    Always,
+}
 
-    /// Returns the data whose loss excuses a failed check.
-    fn reliance(&self) -> Reliance {
-        Reliance::Exact
+/// The bases from which an invariant's file declares it. The file adds the name, the description and what else differs.
+impl Invariant {
+    /// Checks each event of these kinds with a function, as [`Check::check`] does.
+    const fn stateless(kinds: &'static [EventKind], check: checks::EventCheck) -> Self {
+        Self::base(kinds, CheckSource::Event(check))
     }
 
-    /// Returns whether the invariant holds after a restore of the controllers. A restore reuses metadata offsets and
-    /// broker epochs, and its ISRs are stale until a broker reports it.
-    fn holds_after_quorum_restore(&self) -> bool {
-        true
+    /// Checks each event of these kinds, and the end of the run, with one `T` for each run.
+    const fn stateful<T: Check + Default + 'static>(kinds: &'static [EventKind]) -> Self {
+        Self::base(kinds, CheckSource::State(|| Box::new(T::default())))
     }
 
-    /// Returns whether the client history alone decides the invariant, on any cluster that removes records in this way.
-    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
-        false
+    /// Checks only the end of the run, as [`Check::at_end`] does.
+    const fn at_end(check: checks::EndCheck) -> Self {
+        Self::base(&[], CheckSource::End(check))
     }
 
-    /// Returns the kinds of events for which [`Invariant::check`] is called.
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::NONE
+    /// Holds while the [transaction history](history::transactions) has no anomaly of these kinds.
+    const fn forbidding(anomalies: &'static [AnomalyKind]) -> Self {
+        Self::base(&[EventKind::Client, EventKind::Transaction], CheckSource::Anomalies(anomalies))
     }
 
-    /// Returns the kinds of events for which [`Invariant::precheck`] is called. Most invariants need none.
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::NONE
-    }
-
-    /// Checks an event before the ledger applies it, for events that overwrite the state that the check needs.
-    ///
-    /// # Errors
-    /// Same as [`Invariant::check`].
-    fn precheck(&mut self, _ledger: &Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Checks an event after the ledger has applied it.
-    ///
-    /// # Errors
-    /// Returns a violation message that names the two conflicting facts.
-    fn check(&mut self, _ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Checks the whole run, after all faults are healed and the final drain has finished.
-    ///
-    /// # Errors
-    /// Same as [`Invariant::check`].
-    fn at_end(&mut self, _ledger: &mut Ledger, _end: &RunEnd) -> Result<(), String> {
-        Ok(())
+    const fn base(check_kinds: &'static [EventKind], source: CheckSource) -> Self {
+        Self {
+            name: "",
+            description: "",
+            reliance: Reliance::Exact,
+            holds_after_quorum_restore: true,
+            in_history: InHistory::Never,
+            precheck_kinds: &[],
+            check_kinds,
+            source,
+        }
     }
 }
 
-/// The final state of a run, as passed to [`Invariant::at_end`].
+/// The final state of a run, which the last checks receive.
 #[derive(Clone, Debug, Default)]
 pub struct RunEnd {
     /// The reason that the cluster did not recover before the deadline, or `None` if it did.
@@ -112,31 +122,21 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Returns a new instance of every invariant. If one event violates several, the first in this order is reported.
-pub fn all() -> Vec<Box<dyn Invariant>> {
+/// Returns every invariant. If one event violates several, the first in this order is reported.
+pub fn all() -> Vec<Invariant> {
     // A broken transaction also shows as a skipped record, so `transactions` precedes the less specific `clients`.
-    [
-        replication::all(),
-        transactions::all(),
-        clients::all(),
-        groups::all(),
-        storage::all(),
-        security::all(),
-        liveness::all(),
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
+    [replication::ALL, transactions::ALL, clients::ALL, groups::ALL, storage::ALL, security::ALL, liveness::ALL]
+        .concat()
 }
 
 /// For each kind of event, the indexes of the invariants that check it. Most events concern only a few invariants.
-type DispatchTable = [Vec<usize>; EventKinds::COUNT];
+type DispatchTable = [Vec<usize>; EventKind::ALL.len()];
 
 /// Applies each event to the ledger and checks the invariants against it.
 pub struct InvariantChecker {
     /// The ledger, which reports and the fault budget also read.
     pub ledger: Ledger,
-    invariants: Vec<Box<dyn Invariant>>,
+    invariants: Vec<(Invariant, Box<dyn Check>)>,
     checks: DispatchTable,
     prechecks: DispatchTable,
     /// The first violation, if any.
@@ -145,43 +145,50 @@ pub struct InvariantChecker {
 
 impl Default for InvariantChecker {
     fn default() -> Self {
-        Self::of(all())
+        let invariants = all().into_iter().map(|invariant| (invariant, invariant.source.start())).collect();
+        let (checks, prechecks) = Default::default();
+        let mut checker = Self { ledger: Ledger::default(), invariants, checks, prechecks, violation: None };
+        checker.index_invariants();
+        checker
     }
 }
 
 impl InvariantChecker {
     /// Creates a checker that uses only the client history, without the invariants that `removal` would violate.
     pub fn for_history(removal: RecordRemoval) -> Self {
-        Self::of(all().into_iter().filter(|invariant| invariant.holds_in_history(removal)))
+        let mut checker = Self::default();
+        checker.retain(&|invariant| match invariant.in_history {
+            InHistory::Never => false,
+            InHistory::WithoutRemoval => removal == RecordRemoval::None,
+            InHistory::WithoutDeletion => removal != RecordRemoval::Deletion,
+            InHistory::Always => true,
+        });
+        checker
     }
 
-    fn of(invariants: impl IntoIterator<Item = Box<dyn Invariant>>) -> Self {
-        let invariants: Vec<_> = invariants.into_iter().collect();
-        let table = |kinds_of: fn(&dyn Invariant) -> EventKinds| {
-            let indexes =
-                |kind| (0..invariants.len()).filter(|at| kinds_of(&*invariants[*at]).contains(kind)).collect();
-            EventKinds::EACH.map(indexes)
-        };
-        let (checks, prechecks) =
-            (table(|invariant| invariant.check_kinds()), table(|invariant| invariant.precheck_kinds()));
-        Self { ledger: Ledger::default(), invariants, checks, prechecks, violation: None }
+    /// Rebuilds the dispatch tables.
+    fn index_invariants(&mut self) {
+        (self.checks, self.prechecks) = Default::default();
+        for (at, (invariant, _)) in self.invariants.iter().enumerate() {
+            invariant.check_kinds.iter().for_each(|kind| self.checks[*kind as usize].push(at));
+            invariant.precheck_kinds.iter().for_each(|kind| self.prechecks[*kind as usize].push(at));
+        }
     }
 
     /// Disables the invariants for which the predicate returns false.
-    fn retain(&mut self, is_kept: impl Fn(&dyn Invariant) -> bool) {
-        let invariants = std::mem::take(&mut self.invariants).into_iter().filter(|invariant| is_kept(&**invariant));
-        *self =
-            Self { ledger: std::mem::take(&mut self.ledger), violation: self.violation.take(), ..Self::of(invariants) };
+    fn retain(&mut self, is_kept: &dyn Fn(&Invariant) -> bool) {
+        self.invariants.retain(|(invariant, _)| is_kept(invariant));
+        self.index_invariants();
     }
 
     /// Disables the invariants that rely on the durability of committed records.
     pub fn permit_loss(&mut self) {
-        self.retain(|invariant| invariant.reliance() == Reliance::Nothing);
+        self.retain(&|invariant| invariant.reliance == Reliance::Nothing);
     }
 
     /// Disables all invariants. Events still update the ledger.
     pub fn disable_checks(&mut self) {
-        self.retain(|_| false);
+        self.retain(&|_| false);
     }
 
     /// Applies an event to the ledger and runs the invariants that check its kind. Does nothing after the first
@@ -190,45 +197,47 @@ impl InvariantChecker {
         if self.violation.is_some() {
             return;
         }
-        let kind = observed.event.kind().index();
-        let unexcused = |invariant: &dyn Invariant, ledger: &Ledger, result: Result<(), String>| {
+        let kind = observed.event.kind() as usize;
+        let unexcused = |invariant: &Invariant, ledger: &Ledger, result: Result<(), String>| {
             result.err().filter(|_| !reliance::is_excused(invariant, ledger, Some(observed)))
         };
         let mut violated = self.prechecks[kind].iter().find_map(|at| {
-            let result = self.invariants[*at].precheck(&self.ledger, observed);
-            Some((*at, unexcused(&*self.invariants[*at], &self.ledger, result)?))
+            let (invariant, check) = &mut self.invariants[*at];
+            let result = check.precheck(&self.ledger, observed);
+            Some((*at, unexcused(invariant, &self.ledger, result)?))
         });
         if violated.is_none() {
             self.ledger.apply(observed);
             violated = self.checks[kind].iter().find_map(|at| {
-                let result = self.invariants[*at].check(&mut self.ledger, observed);
-                Some((*at, unexcused(&*self.invariants[*at], &self.ledger, result)?))
+                let (invariant, check) = &mut self.invariants[*at];
+                let result = check.check(&mut self.ledger, observed);
+                Some((*at, unexcused(invariant, &self.ledger, result)?))
             });
         }
         self.violation = violated.map(|(at, message)| {
-            violation(&*self.invariants[at], &message, &self.ledger, (observed.at, observed.ordinal))
+            violation(&self.invariants[at].0, &message, &self.ledger, (observed.at, observed.ordinal))
         });
     }
 
     /// Runs the end-of-run check of every invariant.
     pub fn end(&mut self, end: &RunEnd) {
-        for invariant in &mut self.invariants {
+        for (invariant, check) in &mut self.invariants {
             if self.violation.is_none()
-                && let Err(message) = invariant.at_end(&mut self.ledger, end)
-                && !reliance::is_excused(&**invariant, &self.ledger, None)
+                && let Err(message) = check.at_end(&mut self.ledger, end)
+                && !reliance::is_excused(invariant, &self.ledger, None)
             {
                 let when = (self.ledger.now, 0);
-                self.violation = Some(violation(&**invariant, &message, &self.ledger, when));
+                self.violation = Some(violation(invariant, &message, &self.ledger, when));
             }
         }
     }
 }
 
-fn violation(invariant: &dyn Invariant, message: &str, ledger: &Ledger, (at, ordinal): (u64, u64)) -> Violation {
+fn violation(invariant: &Invariant, message: &str, ledger: &Ledger, (at, ordinal): (u64, u64)) -> Violation {
     // Replace topic ids with topic names, which are easier to read.
     let topics = ledger.image.topics();
     let message = topics.fold(message.to_owned(), |message, topic| message.replace(&topic.id.to_string(), &topic.name));
-    Violation { invariant: invariant.name(), description: invariant.description(), message, at, ordinal }
+    Violation { invariant: invariant.name, description: invariant.description, message, at, ordinal }
 }
 
 #[cfg(test)]
@@ -236,6 +245,12 @@ mod tests {
     use super::{fixture::named_partition, *};
     use crate::event::{Budget, ClientEvent, ClusterEvent, RecordTag, observed::AnyEvent};
     use protocol::ids::{BrokerId, Offset};
+
+    #[test]
+    fn invariants_have_distinct_names_and_a_description() {
+        let names = all().into_iter().filter(|it| !it.name.is_empty() && !it.description.is_empty()).map(|it| it.name);
+        assert_eq!(names.collect::<std::collections::BTreeSet<_>>().len(), all().len());
+    }
 
     #[test]
     fn checker_detects_uncommitted_read_beyond_fault_budget() {

@@ -44,68 +44,45 @@ pub struct ObservedEvent<'a> {
     pub event: AnyEvent<'a>,
 }
 
-/// A bit set of event kinds. Most invariants check only a few kinds, and a few kinds account for most events.
+/// A kind of event. Most invariants check only a few kinds, and a few kinds account for most events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EventKinds(u16);
-
-impl EventKinds {
-    /// The empty set.
-    pub const NONE: Self = Self(0);
+pub enum EventKind {
     /// Events of the storage layer, such as appends, flushes and truncations.
-    pub const LOG: Self = Self(1);
-    /// Broker events other than [`Self::FETCHES`].
-    pub const REPLICA: Self = Self(1 << 1);
+    Log,
+    /// Broker events other than [`Self::Fetch`].
+    Replica,
     /// Follower fetches, which outnumber all other broker events.
-    pub const FETCHES: Self = Self(1 << 2);
+    Fetch,
     /// Events that controllers emit, such as applied metadata records.
-    pub const CONTROLLER: Self = Self(1 << 3);
+    Controller,
     /// Client requests and their results.
-    pub const CLIENT: Self = Self(1 << 4);
+    Client,
     /// Group member events.
-    pub const MEMBER: Self = Self(1 << 5);
+    Member,
     /// Faults, operator actions and node lifecycle changes.
-    pub const SIMULATOR: Self = Self(1 << 6);
+    Simulator,
     /// Operations of transactional clients.
-    pub const TRANSACTION: Self = Self(1 << 7);
+    Transaction,
     /// Requests of tenants and their results.
-    pub const TENANT: Self = Self(1 << 8);
+    Tenant,
     /// Requests of well-behaved clients, and their responses.
-    pub const EXCHANGE: Self = Self(1 << 9);
-    /// The number of kinds.
-    pub const COUNT: usize = 10;
-    /// Each single kind, in bit order.
-    pub const EACH: [Self; Self::COUNT] = [
-        Self::LOG,
-        Self::REPLICA,
-        Self::FETCHES,
-        Self::CONTROLLER,
-        Self::CLIENT,
-        Self::MEMBER,
-        Self::SIMULATOR,
-        Self::TRANSACTION,
-        Self::TENANT,
-        Self::EXCHANGE,
-    ];
-    /// The set of all kinds.
-    pub const ALL: Self = Self(u16::MAX);
-
-    /// Returns whether the set contains `kind`.
-    pub fn contains(self, kind: Self) -> bool {
-        self.0 & kind.0 != 0
-    }
-
-    /// Returns the index of a single kind in [`Self::EACH`].
-    pub fn index(self) -> usize {
-        self.0.trailing_zeros() as usize
-    }
+    Exchange,
 }
 
-impl std::ops::BitOr for EventKinds {
-    type Output = Self;
-
-    fn bitor(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
+impl EventKind {
+    /// Every kind.
+    pub const ALL: [Self; 10] = [
+        Self::Log,
+        Self::Replica,
+        Self::Fetch,
+        Self::Controller,
+        Self::Client,
+        Self::Member,
+        Self::Simulator,
+        Self::Transaction,
+        Self::Tenant,
+        Self::Exchange,
+    ];
 }
 
 impl AnyEvent<'_> {
@@ -158,18 +135,18 @@ impl AnyEvent<'_> {
     }
 
     /// Returns the kind of this event.
-    pub fn kind(&self) -> EventKinds {
+    pub fn kind(&self) -> EventKind {
         match self {
-            Self::Log(_) => EventKinds::LOG,
-            Self::Replica(ReplicaEvent::FollowerFetched { .. }) => EventKinds::FETCHES,
-            Self::Replica(_) | Self::Coordinator(_) => EventKinds::REPLICA,
-            Self::Controller(_) => EventKinds::CONTROLLER,
-            Self::Client(_) => EventKinds::CLIENT,
-            Self::Member(_) => EventKinds::MEMBER,
-            Self::Transaction(_) => EventKinds::TRANSACTION,
-            Self::Tenant(_) => EventKinds::TENANT,
-            Self::Exchange(_) => EventKinds::EXCHANGE,
-            Self::Simulator(_) => EventKinds::SIMULATOR,
+            Self::Log(_) => EventKind::Log,
+            Self::Replica(ReplicaEvent::FollowerFetched { .. }) => EventKind::Fetch,
+            Self::Replica(_) | Self::Coordinator(_) => EventKind::Replica,
+            Self::Controller(_) => EventKind::Controller,
+            Self::Client(_) => EventKind::Client,
+            Self::Member(_) => EventKind::Member,
+            Self::Transaction(_) => EventKind::Transaction,
+            Self::Tenant(_) => EventKind::Tenant,
+            Self::Exchange(_) => EventKind::Exchange,
+            Self::Simulator(_) => EventKind::Simulator,
         }
     }
 }

@@ -15,19 +15,17 @@ mod rejected_records_are_never_read;
 mod responses_match_cluster;
 mod send_order;
 
-pub(super) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::new(acked_records_are_durable::AckedRecordsAreDurable),
-        Box::new(one_value_per_offset::OneValuePerOffset::default()),
-        Box::new(one_offset_per_value::OneOffsetPerValue),
-        Box::new(send_order::SendOrder::default()),
-        Box::new(real_time_order::RealTimeOrder::default()),
-        Box::new(polls_in_order::PollsInOrder::default()),
-        Box::new(reads_are_committed::ReadsAreCommitted),
-        Box::new(reads_were_sent::ReadsWereSent),
-        Box::new(rejected_records_are_never_read::RejectedRecordsAreNeverRead),
-        Box::new(errors_are_justified::ErrorsAreJustified::default()),
-        Box::new(responses_match_cluster::ResponsesMatchCluster::default()),
-        Box::new(clients_follow_metadata::ClientsFollowMetadata::default()),
-    ]
-}
+pub(super) const ALL: &[Invariant] = &[
+    acked_records_are_durable::INVARIANT,
+    one_value_per_offset::INVARIANT,
+    one_offset_per_value::INVARIANT,
+    send_order::INVARIANT,
+    real_time_order::INVARIANT,
+    polls_in_order::INVARIANT,
+    reads_are_committed::INVARIANT,
+    reads_were_sent::INVARIANT,
+    rejected_records_are_never_read::INVARIANT,
+    errors_are_justified::INVARIANT,
+    responses_match_cluster::INVARIANT,
+    clients_follow_metadata::INVARIANT,
+];

@@ -1,6 +1,6 @@
 //! Test fixture for invariants: feeds a hand-written sequence of events to one invariant and keeps the first violation.
 
-use super::{Invariant, RunEnd};
+use super::{Check, Invariant, RunEnd};
 use crate::{
     event::{
         Budget, ClientEvent, ClusterEvent, GroupMember, MemberEvent, PartitionName,
@@ -41,8 +41,9 @@ pub use tenants::read_acl;
 pub use transactions::{STATE_PARTITION, producer, transaction};
 
 /// Runs one invariant and a ledger over the events that a test supplies.
-pub struct Fixture<I> {
-    invariant: I,
+pub struct Fixture {
+    invariant: Invariant,
+    check: Box<dyn Check>,
     /// The cluster state that results from the events so far.
     pub ledger: Ledger,
     at: u64,
@@ -50,16 +51,10 @@ pub struct Fixture<I> {
     pub verdict: Result<(), String>,
 }
 
-/// An invariant that checks nothing, for tests of the ledger alone.
-pub struct NoInvariant;
-
-impl Invariant for NoInvariant {
-    fn name(&self) -> &'static str {
-        "nothing"
-    }
-
-    fn description(&self) -> &'static str {
-        "nothing"
+/// A fixture that checks nothing, for tests of the ledger alone.
+impl Default for Fixture {
+    fn default() -> Self {
+        Self::new(Invariant::at_end(|_, _| Ok(())))
     }
 }
 
@@ -73,9 +68,9 @@ pub fn set(ids: &[i32]) -> BTreeSet<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
-impl<I: Invariant> Fixture<I> {
-    pub fn new(invariant: I) -> Self {
-        Self { invariant, ledger: Ledger::default(), at: 0, verdict: Ok(()) }
+impl Fixture {
+    pub fn new(invariant: Invariant) -> Self {
+        Self { invariant, check: invariant.source.start(), ledger: Ledger::default(), at: 0, verdict: Ok(()) }
     }
 
     /// Advances time by 1 ms, and applies and checks one event from a node.
@@ -84,12 +79,12 @@ impl<I: Invariant> Fixture<I> {
         let observed = ObservedEvent { at: self.at, ordinal: self.at, broker: BrokerId(broker), event };
         let kind = event.kind();
         if self.verdict.is_ok() {
-            if self.invariant.precheck_kinds().contains(kind) {
-                self.verdict = self.invariant.precheck(&self.ledger, &observed);
+            if self.invariant.precheck_kinds.contains(&kind) {
+                self.verdict = self.check.precheck(&self.ledger, &observed);
             }
             self.ledger.apply(&observed);
-            if self.verdict.is_ok() && self.invariant.check_kinds().contains(kind) {
-                self.verdict = self.invariant.check(&mut self.ledger, &observed);
+            if self.verdict.is_ok() && self.invariant.check_kinds.contains(&kind) {
+                self.verdict = self.check.check(&mut self.ledger, &observed);
             }
         }
         self
@@ -104,7 +99,7 @@ impl<I: Invariant> Fixture<I> {
     /// Returns the first violation, or else the result of the end-of-run check.
     pub fn end(mut self, end: &RunEnd) -> Result<(), String> {
         self.verdict.clone()?;
-        self.invariant.at_end(&mut self.ledger, end)
+        self.check.at_end(&mut self.ledger, end)
     }
 
     pub fn log(self, broker: i32, event: LogEvent) -> Self {

@@ -17,21 +17,19 @@ mod processed_once;
 mod served_offsets_match_log;
 mod stable_offsets_are_decided;
 
-pub(super) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::new(groups_keep_their_partition::GroupsKeepTheirPartition::default()),
-        Box::new(offsets_belong_to_topic::OffsetsBelongToTopic::default()),
-        Box::new(offset_commits_are_durable::OffsetCommitsAreDurable::default()),
-        Box::new(served_offsets_match_log::ServedOffsetsMatchLog),
-        Box::new(stable_offsets_are_decided::StableOffsetsAreDecided),
-        Box::new(active_offsets_do_not_expire::ActiveOffsetsDoNotExpire::default()),
-        Box::new(commits_are_fenced::CommitsAreFenced::default()),
-        Box::new(one_owner::OneOwner::default()),
-        Box::new(generations_advance::GenerationsAdvance),
-        Box::new(one_coordinator::OneCoordinator::default()),
-        Box::new(coordinator_state_matches_log::CoordinatorStateMatchesLog::default()),
-        Box::new(groups_skip_nothing::GroupsSkipNothing::default()),
-        Box::new(processed_once::ProcessedOnce::default()),
-        Box::new(members_are_admitted::MembersAreAdmitted),
-    ]
-}
+pub(super) const ALL: &[Invariant] = &[
+    groups_keep_their_partition::INVARIANT,
+    offsets_belong_to_topic::INVARIANT,
+    offset_commits_are_durable::INVARIANT,
+    served_offsets_match_log::INVARIANT,
+    stable_offsets_are_decided::INVARIANT,
+    active_offsets_do_not_expire::INVARIANT,
+    commits_are_fenced::INVARIANT,
+    one_owner::INVARIANT,
+    generations_advance::INVARIANT,
+    one_coordinator::INVARIANT,
+    coordinator_state_matches_log::INVARIANT,
+    groups_skip_nothing::INVARIANT,
+    processed_once::INVARIANT,
+    members_are_admitted::INVARIANT,
+];

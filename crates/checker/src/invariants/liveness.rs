@@ -13,16 +13,14 @@ mod transactions_meet_deadlines;
 /// The interval at which deadlines are checked, in nanoseconds.
 const CHECK_INTERVAL: u64 = SECOND / 4;
 
-pub(super) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::new(settles::Settles),
-        Box::new(progress_under_minority_fault::ProgressUnderMinorityFault::default()),
-        Box::new(failures_are_detected::FailuresAreDetected::default()),
-        Box::new(transactions_meet_deadlines::TransactionsMeetDeadlines::default()),
-        Box::new(groups_meet_deadlines::GroupsMeetDeadlines::default()),
-        Box::new(hung_directories_fail::HungDirectoriesFail::default()),
-    ]
-}
+pub(super) const ALL: &[Invariant] = &[
+    settles::INVARIANT,
+    progress_under_minority_fault::INVARIANT,
+    failures_are_detected::INVARIANT,
+    transactions_meet_deadlines::INVARIANT,
+    groups_meet_deadlines::INVARIANT,
+    hung_directories_fail::INVARIANT,
+];
 
 /// Spaces the checks of an invariant's deadlines.
 #[derive(Default)]

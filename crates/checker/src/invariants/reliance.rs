@@ -35,8 +35,8 @@ pub enum Reliance {
 
 /// Returns whether a loss or a quorum restore explains the failure of an invariant at an event, or without one at the
 /// end of the run. It counts the exemption.
-pub(super) fn is_excused(invariant: &dyn Invariant, ledger: &Ledger, observed: Option<&ObservedEvent<'_>>) -> bool {
-    if ledger.is_quorum_restored() && !invariant.holds_after_quorum_restore() {
+pub(super) fn is_excused(invariant: &Invariant, ledger: &Ledger, observed: Option<&ObservedEvent<'_>>) -> bool {
+    if ledger.is_quorum_restored() && !invariant.holds_after_quorum_restore {
         return ledger.exempt(Exemption::QuorumRestored);
     }
     if !ledger.has_any_loss() && !ledger.transactions.is_incomplete {
@@ -50,7 +50,7 @@ pub(super) fn is_excused(invariant: &dyn Invariant, ledger: &Ledger, observed: O
         event => event.replica_partition(),
     });
     let is_superseded = observed.zip(partition).is_some_and(|(observed, tp)| ledger.is_superseded(observed.broker, tp));
-    let exemption = match invariant.reliance() {
+    let exemption = match invariant.reliance {
         Reliance::ReplicaBatches | Reliance::ReplicaState if is_superseded => Some(Exemption::SupersededReplica),
         Reliance::Nothing | Reliance::Exact | Reliance::ReplicaBatches => None,
         Reliance::ReplicaState => partition.and_then(|tp| match ledger.has_gap(tp) {
@@ -104,13 +104,13 @@ fn has_lost_transaction(ledger: &Ledger, observed: Option<&ObservedEvent<'_>>) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, NoInvariant, orders, producer};
+    use crate::invariants::fixture::{Fixture, orders, producer};
     use protocol::ids::{BrokerId, Offset, ProducerId};
     use storage::event::LogEvent;
 
     /// Returns the ledger after broker 2 was elected with the record of producer 7, but without that of producer 8.
     fn ledger() -> Ledger {
-        let fixture = Fixture::new(NoInvariant).cluster().data(producer(7, 0)).data(producer(8, 0));
+        let fixture = Fixture::default().cluster().data(producer(7, 0)).data(producer(8, 0));
         fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(1) }).elect_uncleanly(2, 1, 1).ledger
     }
 
@@ -119,8 +119,8 @@ mod tests {
         let (ledger, event) = (ledger(), LogEvent::Deleted { partition: orders() });
         let is_excused = |name: &str, id| {
             let observed = ObservedEvent { at: 0, ordinal: 0, broker: BrokerId(id), event: AnyEvent::Log(&event) };
-            let invariant = crate::invariants::all().into_iter().find(|invariant| invariant.name() == name).unwrap();
-            is_excused(&*invariant, &ledger, Some(&observed))
+            let invariant = crate::invariants::all().into_iter().find(|invariant| invariant.name == name).unwrap();
+            is_excused(&invariant, &ledger, Some(&observed))
         };
         assert!(is_excused("prefixes_agree", 1));
         assert!(!is_excused("prefixes_agree", 2) && !is_excused("one_leader_per_epoch", 1));

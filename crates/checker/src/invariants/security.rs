@@ -6,10 +6,5 @@ mod access_needs_permission;
 mod bad_requests_are_rejected;
 mod denials_are_justified;
 
-pub(super) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::new(bad_requests_are_rejected::BadRequestsAreRejected),
-        Box::new(access_needs_permission::AccessNeedsPermission::default()),
-        Box::new(denials_are_justified::DenialsAreJustified),
-    ]
-}
+pub(super) const ALL: &[Invariant] =
+    &[bad_requests_are_rejected::INVARIANT, access_needs_permission::INVARIANT, denials_are_justified::INVARIANT];

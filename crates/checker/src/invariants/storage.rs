@@ -20,23 +20,21 @@ mod recovery_keeps_synced;
 mod truncated_data_is_quarantined;
 mod unflushed_data_is_recovered;
 
-pub(super) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::new(truncated_data_is_quarantined::TruncatedDataIsQuarantined::default()),
-        Box::new(flushed_before_visible::FlushedBeforeVisible::default()),
-        Box::new(log_matches_topic_id::LogMatchesTopicId::default()),
-        Box::new(recovery_keeps_synced::RecoveryKeepsSynced::default()),
-        Box::new(epoch_cache_matches_log::EpochCacheMatchesLog::default()),
-        Box::new(out_of_range_is_justified::OutOfRangeIsJustified),
-        Box::new(deletion_is_allowed::DeletionIsAllowed::default()),
-        Box::new(compaction_keeps_latest_value::CompactionKeepsLatestValue::default()),
-        Box::new(unflushed_data_is_recovered::UnflushedDataIsRecovered::default()),
-        Box::new(corruption_is_never_served::CorruptionIsNeverServed::default()),
-        Box::new(no_false_corruption_reports::NoFalseCorruptionReports),
-        Box::new(failure_is_final::FailureIsFinal::default()),
-        Box::new(node_runs_until_stopped::NodeRunsUntilStopped),
-        Box::new(moves_complete_unnoticed::MovesCompleteUnnoticed::default()),
-        Box::new(quarantine_has_cause::QuarantineHasCause::default()),
-        Box::new(copies_miss_no_deletion::CopiesMissNoDeletion::default()),
-    ]
-}
+pub(super) const ALL: &[Invariant] = &[
+    truncated_data_is_quarantined::INVARIANT,
+    flushed_before_visible::INVARIANT,
+    log_matches_topic_id::INVARIANT,
+    recovery_keeps_synced::INVARIANT,
+    epoch_cache_matches_log::INVARIANT,
+    out_of_range_is_justified::INVARIANT,
+    deletion_is_allowed::INVARIANT,
+    compaction_keeps_latest_value::INVARIANT,
+    unflushed_data_is_recovered::INVARIANT,
+    corruption_is_never_served::INVARIANT,
+    no_false_corruption_reports::INVARIANT,
+    failure_is_final::INVARIANT,
+    node_runs_until_stopped::INVARIANT,
+    moves_complete_unnoticed::INVARIANT,
+    quarantine_has_cause::INVARIANT,
+    copies_miss_no_deletion::INVARIANT,
+];

@@ -72,7 +72,7 @@ impl Ledger {
 mod tests {
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, NoInvariant, orders},
+        invariants::fixture::{Fixture, orders},
     };
     use protocol::ids::{BrokerId, Offset};
     use storage::event::AppendOrigin;
@@ -80,9 +80,8 @@ mod tests {
     #[test]
     fn divergence_is_reported_unless_corruption_was_read_back() {
         let matches_committed = |first_crc| {
-            let fixture = (0..3).fold(Fixture::new(NoInvariant).cluster(), |fixture, at| {
-                fixture.append(1, at, 1, 7, AppendOrigin::Leader)
-            });
+            let fixture = (0..3)
+                .fold(Fixture::default().cluster(), |fixture, at| fixture.append(1, at, 1, 7, AppendOrigin::Leader));
             let fixture = fixture.high_watermark(1, 1, 3, &[1, 2, 3], &[1, 2, 3]);
             let fixture =
                 fixture.append(2, 0, 1, first_crc, AppendOrigin::Follower).append(2, 1, 1, 8, AppendOrigin::Follower);

@@ -334,14 +334,14 @@ mod tests {
     use super::{super::Ledger, *};
     use crate::{
         event::{ClusterEvent, Impairment},
-        invariants::fixture::{Fixture, NoInvariant, orders},
+        invariants::fixture::{Fixture, orders},
     };
     use metadata::record::Record;
     use storage::event::AppendOrigin;
 
     /// Returns a fixture with three replicas of one partition, led by broker 1.
-    fn fixture() -> Fixture<NoInvariant> {
-        let fixture = Fixture::new(NoInvariant).cluster().lead(1, 1, 0);
+    fn fixture() -> Fixture {
+        let fixture = Fixture::default().cluster().lead(1, 1, 0);
         [1, 2, 3].into_iter().fold(fixture, |fixture, id| fixture.append(id, 0, 1, 7, AppendOrigin::Leader))
     }
 
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn cluster_needs_followers_when_leader_is_crashed_corrupt_or_at_risk() {
-        let crashed = |fixture: Fixture<_>| fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
+        let crashed = |fixture: Fixture| fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
         let committed = || fixture().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
         assert!(!tolerates_loss_of(&crashed(committed()).ledger, 2, &[]));
         let corrupted = ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) };
@@ -410,11 +410,10 @@ mod tests {
 
     #[test]
     fn ledger_tracks_corrupt_batch_until_truncation_removes_it() {
-        let corrupt_batch = |fixture: Fixture<_>, offset| {
+        let corrupt_batch = |fixture: Fixture, offset| {
             fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(offset) })
         };
-        let corruption =
-            |fixture: &Fixture<_>| fixture.ledger.corrupt_offsets(BrokerId(1), orders()).collect::<Vec<_>>();
+        let corruption = |fixture: &Fixture| fixture.ledger.corrupt_offsets(BrokerId(1), orders()).collect::<Vec<_>>();
         let fixture = corrupt_batch(corrupt_batch(fixture().append(1, 1, 1, 8, AppendOrigin::Leader), 0), 1);
         assert_eq!(corruption(&fixture), [Offset(0), Offset(1)]);
         let fixture = fixture.truncate(1, 2, 1);

@@ -54,15 +54,12 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        event::ClusterEvent,
-        invariants::fixture::{Fixture, NoInvariant},
-    };
+    use crate::{event::ClusterEvent, invariants::fixture::Fixture};
 
     #[test]
     fn clock_error_covers_only_its_node_and_its_period_except_for_drift() {
         let set = |offset_ms, rate_ppm| ClusterEvent::ClockSet { broker: 1, offset_ms, rate_ppm };
-        let fixture = Fixture::new(NoInvariant).inject(set(5_000, 10_000)).wait(10).inject(set(0, 0));
+        let fixture = Fixture::default().inject(set(5_000, 10_000)).wait(10).inject(set(0, 0));
         let ledger = fixture.wait(10).inject(ClusterEvent::Healed).ledger;
         assert_eq!(ledger.clock_error(BrokerId(1), 0), ClockError { ahead_ms: 5_101, behind_ms: 101, drift_ms: 101 });
         assert_eq!(ledger.clock_error(BrokerId(1), 15_000_000_000).ahead_ms, 101);

@@ -152,13 +152,13 @@ impl Ledger {
 
 #[cfg(test)]
 mod tests {
-    use crate::invariants::fixture::{Fixture, NoInvariant, orders};
+    use crate::invariants::fixture::{Fixture, orders};
     use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
     use storage::event::{AppendOrigin, BatchKind, CleanedBatch, LogEvent};
 
     /// Returns a leader with four batches, of which the cleaner removed the second and rewrote the third.
-    fn compacted_leader() -> Fixture<NoInvariant> {
-        let fixture = Fixture::new(NoInvariant).cluster().lead(1, 1, 0);
+    fn compacted_leader() -> Fixture {
+        let fixture = Fixture::default().cluster().lead(1, 1, 0);
         let fixture = (0..4).fold(fixture, |fixture, at| fixture.append(1, at, 1, at as u32, AppendOrigin::Leader));
         let fixture = fixture.high_watermark(1, 1, 4, &[1, 2, 3], &[1, 2, 3]);
         let batch = |at, crc| CleanedBatch { base_offset: Offset(at), last_offset: Offset(at), crc, removed: vec![] };
@@ -166,7 +166,7 @@ mod tests {
         fixture.log(1, LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches })
     }
 
-    fn matches_committed(mut fixture: Fixture<NoInvariant>, broker: i32) -> bool {
+    fn matches_committed(mut fixture: Fixture, broker: i32) -> bool {
         fixture.ledger.matches_committed(BrokerId(broker), orders(), Offset(4)).is_ok()
     }
 
@@ -174,7 +174,7 @@ mod tests {
     fn replica_of_compacted_log_matches_committed_log() {
         let copy = |batches: &[(i64, u32)]| {
             let append =
-                |fixture: Fixture<_>, (at, crc): &(i64, u32)| fixture.append(2, *at, 1, *crc, AppendOrigin::Follower);
+                |fixture: Fixture, (at, crc): &(i64, u32)| fixture.append(2, *at, 1, *crc, AppendOrigin::Follower);
             matches_committed(batches.iter().fold(compacted_leader(), append), 2)
         };
         assert!(matches_committed(compacted_leader(), 1));
@@ -201,8 +201,7 @@ mod tests {
         let batch = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed };
         let event = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(4), batches: vec![batch] };
         let fixture = compacted_leader().log(1, event);
-        let has =
-            |fixture: &Fixture<NoInvariant>, from, to| fixture.ledger.has_records(orders(), Offset(from), Offset(to));
+        let has = |fixture: &Fixture, from, to| fixture.ledger.has_records(orders(), Offset(from), Offset(to));
         assert!(has(&fixture, 0, 4) && has(&fixture, 1, 3) && has(&fixture, 2, 4));
         assert!(!has(&fixture, 1, 2) && !has(&fixture, 3, 4) && !has(&fixture, 4, 4));
         let fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 });
@@ -228,8 +227,8 @@ mod tests {
             let batches = vec![CleanedBatch { base_offset, last_offset, crc: None, removed: vec![] }];
             LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(3), batches }
         };
-        let fixture = (0..4)
-            .fold(Fixture::new(NoInvariant).cluster(), |fixture, at| fixture.append(1, at, 1, 0, AppendOrigin::Leader));
+        let fixture =
+            (0..4).fold(Fixture::default().cluster(), |fixture, at| fixture.append(1, at, 1, 0, AppendOrigin::Leader));
         let fixture = fixture.log(1, remove_batch(2, 2)).truncate(1, 4, 1).log(1, two_records).append(
             1,
             3,

@@ -126,23 +126,23 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, NoInvariant, orders},
+        invariants::fixture::{Fixture, orders},
     };
     use protocol::ids::Offset;
     use storage::event::AppendOrigin;
 
-    fn changed(fixture: Fixture<NoInvariant>, change: DiskChange) -> Fixture<NoInvariant> {
+    fn changed(fixture: Fixture, change: DiskChange) -> Fixture {
         fixture.inject(ClusterEvent::DiskChanged { broker: 2, change })
     }
 
-    fn end(fixture: &Fixture<NoInvariant>) -> (Offset, bool) {
+    fn end(fixture: &Fixture) -> (Offset, bool) {
         let replica = fixture.ledger.replica(BrokerId(2), orders()).expect("broker 2 has a replica");
         (replica.log.end(), replica.lost_data)
     }
 
     #[test]
     fn restored_log_ends_at_end_of_backup() {
-        let fixture = Fixture::new(NoInvariant).cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
+        let fixture = Fixture::default().cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
         let fixture = changed(fixture, DiskChange::PartitionsBackedUp).append(2, 1, 1, 8, AppendOrigin::Follower);
         assert_eq!(end(&fixture), (Offset(2), false));
         assert_eq!(end(&changed(fixture, DiskChange::PartitionsRestored)), (Offset(1), true));
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn directory_loss_affects_only_logs_in_that_directory() {
-        let fixture = || Fixture::new(NoInvariant).cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
+        let fixture = || Fixture::default().cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
         assert_eq!(end(&changed(fixture(), DiskChange::DirectoryLost(vec![]))), (Offset(1), false));
         assert_eq!(end(&changed(fixture(), DiskChange::DirectoryLost(vec![orders()]))), (Offset::ZERO, true));
     }
@@ -159,7 +159,7 @@ mod tests {
     fn broker_counts_as_crashed_when_its_directory_returns() {
         let is_unclean = |kind| {
             let (what, impairs) = (String::new(), Impairment::Nodes(vec![2]));
-            let fixture = Fixture::new(NoInvariant).cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
+            let fixture = Fixture::default().cluster().append(2, 0, 1, 7, AppendOrigin::Follower);
             let fixture = fixture.inject(ClusterEvent::FaultBegan { id: 1, kind, what, impairs });
             let ledger = fixture.inject(ClusterEvent::FaultEnded { id: 1, kind }).ledger;
             ledger.replica(BrokerId(2), orders()).is_some_and(|replica| replica.unclean)

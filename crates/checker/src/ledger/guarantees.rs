@@ -162,12 +162,12 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, NoInvariant, in_sync, orders};
+    use crate::invariants::fixture::{Fixture, in_sync, orders};
     use storage::event::AppendOrigin;
 
     /// Returns whether a partition with three replicas and `min.insync.replicas=2` keeps its guarantee.
     fn stays_durable(budget: Budget, faults: &[ClusterEvent]) -> bool {
-        let fixture = Fixture::new(NoInvariant).cluster().lead(1, 1, 0);
+        let fixture = Fixture::default().cluster().lead(1, 1, 0);
         let fixture = fixture.inject(ClusterEvent::Built { controllers: 3, budget, replica_lag_ms: 2_000 });
         let fixture =
             [1, 2, 3].into_iter().fold(fixture, |fixture, id| fixture.append(id, 0, 1, 7, AppendOrigin::Leader));
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn partition_is_exposed_until_all_replicas_are_in_sync_again() {
-        let exposed = || Fixture::new(NoInvariant).cluster().elect_uncleanly(2, 1, 0);
+        let exposed = || Fixture::default().cluster().elect_uncleanly(2, 1, 0);
         assert!(exposed().record(in_sync(&[2, 3])).ledger.is_exposed(orders()));
         assert!(!exposed().record(in_sync(&[1, 2, 3])).ledger.is_exposed(orders()));
     }

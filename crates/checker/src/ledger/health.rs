@@ -403,14 +403,14 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, NoInvariant, in_sync, orders};
+    use crate::invariants::fixture::{Fixture, in_sync, orders};
     use protocol::ids::BrokerEpoch;
     use storage::event::AppendOrigin;
 
     #[test]
     fn follower_outside_isr_delays_commits_only_while_it_is_disturbed_and_has_caught_up() {
         let is_committing = |link, fetch_offset, silent_seconds| {
-            let fixture = Fixture::new(NoInvariant).cluster().record(in_sync(&[1, 2]));
+            let fixture = Fixture::default().cluster().record(in_sync(&[1, 2]));
             let mut fixture = fixture
                 .lead(1, 0, 0)
                 .append(1, 0, 0, 9, AppendOrigin::Leader)

@@ -283,7 +283,7 @@ fn partition_of(event: &LogEvent) -> TopicPartition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, NoInvariant, STATE_PARTITION, orders, producer};
+    use crate::invariants::fixture::{Fixture, STATE_PARTITION, orders, producer};
     use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
     use storage::event::AppendOrigin;
 
@@ -302,12 +302,12 @@ mod tests {
             kind: BatchKind::Plain,
         };
         let (log_start_offset, log_end_offset) = (Offset(0), Offset(4));
-        let open = |fixture: Fixture<NoInvariant>| {
+        let open = |fixture: Fixture| {
             let opened = LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 };
             fixture.log(1, LogEvent::Missing { partition, from: Offset(0), to: Offset(3) }).log(1, opened)
         };
-        let append = |fixture: Fixture<NoInvariant>, at| fixture.append(1, at, 0, 7, AppendOrigin::Leader);
-        let fixture = (0..4).fold(Fixture::new(NoInvariant), append);
+        let append = |fixture: Fixture, at| fixture.append(1, at, 0, 7, AppendOrigin::Leader);
+        let fixture = (0..4).fold(Fixture::default(), append);
         // The second start scans nothing.
         let ledger = open(open(fixture.log(1, recovered(1)).log(1, recovered(3)))).ledger;
         let log = &ledger.replica(BrokerId(1), partition).expect("the log is open").log;
@@ -317,7 +317,7 @@ mod tests {
     #[test]
     fn batch_keeps_its_records_when_its_leader_epoch_is_corrupt() {
         let state = transactions::metadata::TransactionState::Ongoing;
-        let fixture = Fixture::new(NoInvariant).cluster().stored(state, producer(1, 0));
+        let fixture = Fixture::default().cluster().stored(state, producer(1, 0));
         let recovered = LogEvent::Recovered {
             partition: STATE_PARTITION,
             base_offset: Offset(0),

@@ -303,21 +303,21 @@ mod tests {
     use super::*;
     use crate::{
         event::{Budget, ClusterEvent},
-        invariants::fixture::{Fixture, NoInvariant, in_sync, orders, tag},
+        invariants::fixture::{Fixture, in_sync, orders, tag},
     };
     use storage::event::{AppendOrigin, CleanedBatch, LogEvent};
 
     /// Broker 1 commits three records, of which broker 2 has the first, and then broker 2 leads.
-    fn failover(is_exposed: bool) -> Fixture<NoInvariant> {
-        let fixture = Fixture::new(NoInvariant).cluster();
+    fn failover(is_exposed: bool) -> Fixture {
+        let fixture = Fixture::default().cluster();
         let fixture = fixture.inject(ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 1 });
-        let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, at as u32, AppendOrigin::Leader);
+        let append = |fixture: Fixture, at| fixture.append(1, at, 0, at as u32, AppendOrigin::Leader);
         let fixture = (0..3).fold(fixture, append).append(2, 0, 0, 0, AppendOrigin::Follower);
         let fixture = fixture.high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
         if is_exposed { fixture.elect_uncleanly(2, 1, 1) } else { fixture.lead(2, 1, 1) }
     }
 
-    fn lost(fixture: &Fixture<NoInvariant>) -> Vec<i64> {
+    fn lost(fixture: &Fixture) -> Vec<i64> {
         (0..6).filter(|at| fixture.ledger.is_lost(orders(), Offset(*at))).collect()
     }
 
@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn loss_does_not_excuse_record_that_takes_a_lost_offset() {
-        let early = Fixture::new(NoInvariant).cluster().invoked(1).append(1, 0, 0, 7, AppendOrigin::Leader);
+        let early = Fixture::default().cluster().invoked(1).append(1, 0, 0, 7, AppendOrigin::Leader);
         let lost = early.high_watermark(1, 0, 1, &[1], &[1]).append(2, 0, 9, 8, AppendOrigin::Leader);
         let ledger = lost.elect_uncleanly(2, 10, 1).invoked(2).ledger;
         assert_eq!(
@@ -350,7 +350,7 @@ mod tests {
 
     #[test]
     fn replica_is_superseded_until_it_rejoins_isr() {
-        let superseded = |fixture: Fixture<_>| [1, 2, 3].map(|id| fixture.ledger.is_superseded(BrokerId(id), orders()));
+        let superseded = |fixture: Fixture| [1, 2, 3].map(|id| fixture.ledger.is_superseded(BrokerId(id), orders()));
         assert_eq!(superseded(failover(true)), [true, false, true]);
         assert_eq!(superseded(failover(true).record(in_sync(&[2, 3]))), [true, false, false]);
     }
@@ -360,7 +360,7 @@ mod tests {
         let has_compacted = |cleaned_at| {
             let (partition, from, to) = (orders(), Offset(0), Offset(1));
             let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
-            let fixture = (0..3).fold(Fixture::new(NoInvariant).cluster(), |fixture, at| {
+            let fixture = (0..3).fold(Fixture::default().cluster(), |fixture, at| {
                 let fixture = fixture.append(1, at, 0, 7, AppendOrigin::Leader);
                 let batches = if at == cleaned_at { batches.clone() } else { Vec::new() };
                 fixture.log(1, LogEvent::Cleaned { partition, from, to, batches })

@@ -169,11 +169,11 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, NoInvariant, orders, producer};
+    use crate::invariants::fixture::{Fixture, orders, producer};
 
     /// Producer 1 aborts offset 0 at 2 and leaves offset 4 open. Producer 2 commits offset 1 at 3.
     fn ledger() -> Ledger {
-        let fixture = Fixture::new(NoInvariant).cluster().data(producer(1, 0)).data(producer(2, 0));
+        let fixture = Fixture::default().cluster().data(producer(1, 0)).data(producer(2, 0));
         let fixture = fixture.marker(producer(1, 0), TransactionResult::Abort);
         fixture.marker(producer(2, 0), TransactionResult::Commit).data(producer(1, 0)).ledger
     }

@@ -2,58 +2,42 @@
 //! budget destroyed it (Jepsen, `kafka.clj`; KIP-966). The same check
 //! covers Jepsen's unseen records.
 
-use crate::{
-    event::NamedPartition,
-    invariants::{Invariant, RunEnd},
-    ledger::Ledger,
-};
-use history::outcomes::RecordRemoval;
+use crate::event::NamedPartition;
+use crate::invariants::{InHistory, Invariant, Ledger, RunEnd};
 use protocol::ids::Offset;
 
 /// Detects acknowledged records that the final drain did not read.
-pub struct AckedRecordsAreDurable;
+pub const INVARIANT: Invariant = Invariant {
+    name: "acked_records_are_durable",
+    description: "25: a record acknowledged with acks=all is never lost",
+    in_history: InHistory::WithoutRemoval,
+    ..Invariant::at_end(at_end)
+};
 
-impl Invariant for AckedRecordsAreDurable {
-    fn name(&self) -> &'static str {
-        "acked_records_are_durable"
+fn at_end(ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+    if !end.drained {
+        return Ok(());
     }
-
-    fn description(&self) -> &'static str {
-        "25: a record acknowledged with acks=all is never lost"
-    }
-
-    fn holds_in_history(&self, removal: RecordRemoval) -> bool {
-        removal == RecordRemoval::None
-    }
-
-    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
-        if !end.drained {
-            return Ok(());
-        }
-        let missing = ledger.sent.all().filter(|(_, sent)| sent.acked && !sent.drained);
-        // Records of deleted topics are exempt.
-        let exists =
-            |at: &NamedPartition| ledger.has_only_client_history() || ledger.image.partition(at.by_id()).is_some();
-        let missing = missing.map(|(tag, sent)| (tag, &sent.to, sent.offset));
-        let missing = missing.filter(|(_, partition, _)| exists(partition));
-        // Records removed by deletion (`deletion_is_allowed`) or by compaction (`compaction_keeps_latest_value`) do not
-        // count as lost.
-        let lost = missing.filter(|(_, partition, offset)| match offset {
-            Some(offset) => {
-                *offset >= ledger.deleted_below(partition.by_id()) && !ledger.is_removed(partition, *offset)
-            }
-            None => ledger.deleted_below(partition.by_id()) == Offset::ZERO && !ledger.is_any_removed(partition),
-        });
-        let lost = lost.filter(|(tag, partition, offset)| match offset {
-            Some(offset) => !ledger.excuses_record_at(*tag, partition.by_id(), *offset),
-            None => !ledger.excuses_offsets_from(partition.by_id(), Offset::ZERO),
-        });
-        let mut lost = lost.filter(|(tag, ..)| !ledger.excuses_record(*tag));
-        let Some((tag, partition, offset)) = lost.next() else { return Ok(()) };
-        let lost = 1 + lost.count();
-        let offset = offset.map_or_else(String::new, |offset| format!(" offset {offset}"));
-        Err(format!("record {tag} was acknowledged at {partition}{offset} but is lost ({lost} lost in total)"))
-    }
+    let missing = ledger.sent.all().filter(|(_, sent)| sent.acked && !sent.drained);
+    // Records of deleted topics are exempt.
+    let exists = |at: &NamedPartition| ledger.has_only_client_history() || ledger.image.partition(at.by_id()).is_some();
+    let missing = missing.map(|(tag, sent)| (tag, &sent.to, sent.offset));
+    let missing = missing.filter(|(_, partition, _)| exists(partition));
+    // Records removed by deletion (`deletion_is_allowed`) or by compaction (`compaction_keeps_latest_value`) do not
+    // count as lost.
+    let lost = missing.filter(|(_, partition, offset)| match offset {
+        Some(offset) => *offset >= ledger.deleted_below(partition.by_id()) && !ledger.is_removed(partition, *offset),
+        None => ledger.deleted_below(partition.by_id()) == Offset::ZERO && !ledger.is_any_removed(partition),
+    });
+    let lost = lost.filter(|(tag, partition, offset)| match offset {
+        Some(offset) => !ledger.excuses_record_at(*tag, partition.by_id(), *offset),
+        None => !ledger.excuses_offsets_from(partition.by_id(), Offset::ZERO),
+    });
+    let mut lost = lost.filter(|(tag, ..)| !ledger.excuses_record(*tag));
+    let Some((tag, partition, offset)) = lost.next() else { return Ok(()) };
+    let lost = 1 + lost.count();
+    let offset = offset.map_or_else(String::new, |offset| format!(" offset {offset}"));
+    Err(format!("record {tag} was acknowledged at {partition}{offset} but is lost ({lost} lost in total)"))
 }
 
 #[cfg(test)]
@@ -67,7 +51,7 @@ mod tests {
     #[test]
     fn check_fails_when_drain_misses_acknowledged_record() {
         let end = RunEnd { drained: true, ..RunEnd::default() };
-        let fixture = || Fixture::new(AckedRecordsAreDurable).acknowledged(1, 5).acknowledged(2, 6);
+        let fixture = || Fixture::new(INVARIANT).acknowledged(1, 5).acknowledged(2, 6);
         assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).end(&end).is_ok());
         assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, 0).end(&end).is_err());
     }
@@ -77,7 +61,7 @@ mod tests {
         let end = RunEnd { drained: true, ..RunEnd::default() };
         let acknowledged = |safe| {
             let event = ClientEvent::SendAcknowledged { to: named_partition(), tag: tag(1), offset: None, safe };
-            Fixture::new(AckedRecordsAreDurable).invoked(1).client(event)
+            Fixture::new(INVARIANT).invoked(1).client(event)
         };
         assert!(acknowledged(true).end(&end).is_err());
         assert!(acknowledged(true).polled(1, 5, ClientEvent::DRAIN).end(&end).is_ok());
@@ -88,7 +72,7 @@ mod tests {
     fn check_fails_when_record_of_non_idempotent_producer_is_lost() {
         let end = RunEnd { drained: true, ..RunEnd::default() };
         let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(1), safe: false, keyed: None };
-        let fixture = || Fixture::new(AckedRecordsAreDurable).client(sent.clone()).acknowledged(1, 5);
+        let fixture = || Fixture::new(INVARIANT).client(sent.clone()).acknowledged(1, 5);
         assert!(fixture().end(&end).is_err());
         assert!(fixture().polled(1, 5, ClientEvent::DRAIN).end(&end).is_ok());
     }

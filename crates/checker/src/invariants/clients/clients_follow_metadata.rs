@@ -4,14 +4,9 @@
 //! - It does not keep sending requests to a former leader or coordinator while nothing changes. The errors that say so
 //!   are justified only for a limited time after their cause.
 
-use crate::{
-    event::{
-        ClusterEvent, Exchange, Impairment,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::{Ledger, SECOND},
-};
+use crate::event::{ClusterEvent, Exchange, Impairment};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::ledger::SECOND;
 use client::connection::RequestStage;
 use protocol::{
     api,
@@ -35,8 +30,15 @@ const REPEATS_MAX: u64 = 10 * SECOND;
 const BACKOFF_MAX: u64 = 3 * SECOND;
 
 /// Detects clients that act on stale metadata.
+pub const INVARIANT: Invariant = Invariant {
+    name: "clients_follow_metadata",
+    description: "142: a client neither returns to a deleted topic after one stale response, nor keeps asking a \
+                  former leader",
+    ..Invariant::stateful::<ClientsFollowMetadata>(&[EventKind::Exchange, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct ClientsFollowMetadata {
+struct ClientsFollowMetadata {
     /// For each client process and each topic id: how many Metadata responses have had it since one had a later id.
     votes: BTreeMap<(BrokerId, TopicId), u32>,
     /// For each client process and topic name: the latest incarnation in a Metadata response, and in a request.
@@ -90,19 +92,7 @@ impl ClientsFollowMetadata {
     }
 }
 
-impl Invariant for ClientsFollowMetadata {
-    fn name(&self) -> &'static str {
-        "clients_follow_metadata"
-    }
-
-    fn description(&self) -> &'static str {
-        "142: a client neither returns to a deleted topic after one stale response, nor keeps asking a former leader"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::EXCHANGE | EventKinds::SIMULATOR
-    }
-
+impl Check for ClientsFollowMetadata {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Exchange(exchange) => {
@@ -129,7 +119,7 @@ mod tests {
     fn check_fails_when_one_response_brings_back_deleted_topic() {
         let verdict = |stale_responses| {
             let (old, new) = (orders().topic_id, TopicId(Uuid::from_u128(8)));
-            let fixture = Fixture::new(ClientsFollowMetadata::default()).cluster();
+            let fixture = Fixture::new(INVARIANT).cluster();
             let fixture = fixture.record(Record::RemoveTopic { topic_id: old });
             let fixture = fixture.record(Record::Topic { name: "orders".into(), topic_id: new });
             let fixture = fixture.exchange(1, topic_metadata(new, 1)).exchange(1, fetch(new));
@@ -144,8 +134,8 @@ mod tests {
     fn check_fails_when_client_keeps_asking_follower() {
         let verdict = |seconds| {
             let ask =
-                |fixture: Fixture<_>, _| fixture.wait(1).exchange(2, list_offsets(ErrorCode::NotLeaderOrFollower, -1));
-            (0..seconds).fold(Fixture::new(ClientsFollowMetadata::default()).cluster().lead(1, 0, 0), ask).verdict
+                |fixture: Fixture, _| fixture.wait(1).exchange(2, list_offsets(ErrorCode::NotLeaderOrFollower, -1));
+            (0..seconds).fold(Fixture::new(INVARIANT).cluster().lead(1, 0, 0), ask).verdict
         };
         assert_eq!(verdict(9), Ok(()));
         assert!(verdict(13).is_err());

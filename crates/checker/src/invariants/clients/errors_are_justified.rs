@@ -6,14 +6,8 @@
 mod causes;
 mod table;
 
-use crate::{
-    event::{
-        Entry, Exchange,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::Ledger,
-};
+use crate::event::{Entry, Exchange};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use causes::ErrorResponse;
 use protocol::{
     api,
@@ -24,8 +18,14 @@ use protocol::{
 use std::collections::BTreeMap;
 
 /// Detects error codes that nothing justifies.
+pub const INVARIANT: Invariant = Invariant {
+    name: "errors_are_justified",
+    description: "140: every error code that a well-behaved client receives has a cause",
+    ..Invariant::stateful::<ErrorsAreJustified>(&[EventKind::Exchange])
+};
+
 #[derive(Default)]
-pub struct ErrorsAreJustified {
+struct ErrorsAreJustified {
     /// The last sequence number that each producer has seen acknowledged in each partition, and when.
     acknowledged: BTreeMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
 }
@@ -48,19 +48,7 @@ impl ErrorsAreJustified {
     }
 }
 
-impl Invariant for ErrorsAreJustified {
-    fn name(&self) -> &'static str {
-        "errors_are_justified"
-    }
-
-    fn description(&self) -> &'static str {
-        "140: every error code that a well-behaved client receives has a cause"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::EXCHANGE
-    }
-
+impl Check for ErrorsAreJustified {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
         for entry in exchange.answers() {
@@ -97,8 +85,8 @@ mod tests {
     use protocol::{error_code::ErrorCode, transaction::TRANSACTION_STATE_TOPIC};
     use transactions::metadata::TransactionState;
 
-    fn leading() -> Fixture<ErrorsAreJustified> {
-        Fixture::new(ErrorsAreJustified::default()).cluster().lead(1, 0, 0).wait(5)
+    fn leading() -> Fixture {
+        Fixture::new(INVARIANT).cluster().lead(1, 0, 0).wait(5)
     }
 
     #[test]
@@ -132,7 +120,7 @@ mod tests {
 
     #[test]
     fn check_allows_loading_from_election_until_coordinator_has_loaded() {
-        let fixture = || Fixture::new(ErrorsAreJustified::default()).coordinator(OFFSETS_TOPIC).wait(5);
+        let fixture = || Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC).wait(5);
         let loading = || list_groups(ErrorCode::CoordinatorLoadInProgress);
         assert!(fixture().exchange(2, loading()).verdict.is_err());
         let mut election = elected(2, None);
@@ -145,7 +133,7 @@ mod tests {
     #[test]
     fn check_allows_concurrent_transactions_while_committed_state_is_prepared() {
         let verdict = |committed| {
-            let fixture = Fixture::new(ErrorsAreJustified::default()).coordinator(TRANSACTION_STATE_TOPIC);
+            let fixture = Fixture::new(INVARIANT).coordinator(TRANSACTION_STATE_TOPIC);
             let never_committed = Some(transaction(TransactionState::Empty, producer(1, 1)));
             let fixture = fixture.stored(committed, producer(1, 0)).written(1, "payments", never_committed);
             fixture.wait(5).exchange(1, init_producer_id(ErrorCode::ConcurrentTransactions)).verdict
@@ -164,7 +152,7 @@ mod tests {
             record
         };
         let joined = || {
-            let fixture = Fixture::new(ErrorsAreJustified::default()).coordinator(OFFSETS_TOPIC).wait(5);
+            let fixture = Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC).wait(5);
             fixture.groups(0, 0, vec![stable(1)]).exchange(1, consumer_join(1))
         };
         let joining = || joined().exchange(1, (consumer_join(0).0, None));

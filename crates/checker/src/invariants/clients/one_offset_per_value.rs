@@ -1,54 +1,34 @@
 //! Pure. Duplicates: a record from an idempotent producer appears at only one offset (KIP-98; Jepsen, `kafka.clj`).
 
-use crate::{
-    event::{
-        ClientEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::Ledger,
-};
-use history::outcomes::RecordRemoval;
+use crate::event::ClientEvent;
+use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
 
 /// Detects records from idempotent producers that clients see at two offsets.
-pub struct OneOffsetPerValue;
+pub const INVARIANT: Invariant = Invariant {
+    name: "one_offset_per_value",
+    description: "27: a record from an idempotent producer is never duplicated",
+    in_history: InHistory::Always,
+    ..Invariant::stateless(&[EventKind::Client], check)
+};
 
-impl Invariant for OneOffsetPerValue {
-    fn name(&self) -> &'static str {
-        "one_offset_per_value"
-    }
-
-    fn description(&self) -> &'static str {
-        "27: a record from an idempotent producer is never duplicated"
-    }
-
-    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
-        true
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::CLIENT
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let (tp, offset, tag) = match observed.event {
-            AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), .. }) => (to, offset, tag),
-            AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => (from, offset, tag),
-            _ => return Ok(()),
-        };
-        let Some(sent) = ledger.sent.get(*tag).filter(|sent| sent.safe) else { return Ok(()) };
-        match sent.offset {
-            // A recreated topic may get the record again, if the producer never received the deleted topic's
-            // acknowledgement.
-            Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
-            Some(first)
-                if (&sent.to, first) != (tp, *offset)
-                    && ![first, *offset].into_iter().any(|at| ledger.excuses_record_at(*tag, tp.by_id(), at)) =>
-            {
-                Err(format!("record {tag} appears at {} offset {first} and at {tp} offset {offset}", sent.to))
-            }
-            _ => Ok(()),
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let (tp, offset, tag) = match observed.event {
+        AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), .. }) => (to, offset, tag),
+        AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => (from, offset, tag),
+        _ => return Ok(()),
+    };
+    let Some(sent) = ledger.sent.get(*tag).filter(|sent| sent.safe) else { return Ok(()) };
+    match sent.offset {
+        // A recreated topic may get the record again, if the producer never received the deleted topic's
+        // acknowledgement.
+        Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
+        Some(first)
+            if (&sent.to, first) != (tp, *offset)
+                && ![first, *offset].into_iter().any(|at| ledger.excuses_record_at(*tag, tp.by_id(), at)) =>
+        {
+            Err(format!("record {tag} appears at {} offset {first} and at {tp} offset {offset}", sent.to))
         }
+        _ => Ok(()),
     }
 }
 
@@ -59,7 +39,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_record_appears_at_two_offsets() {
-        let fixture = || Fixture::new(OneOffsetPerValue).invoked(1).acknowledged(1, 5);
+        let fixture = || Fixture::new(INVARIANT).invoked(1).acknowledged(1, 5);
         assert!(fixture().polled(1, 5, 0).verdict.is_ok());
         assert!(fixture().polled(1, 6, 0).verdict.is_err());
     }

@@ -1,42 +1,27 @@
 //! Pure. Inconsistent offsets: all sends and polls agree on one record for each partition and offset (Jepsen,
 //! `kafka.clj`).
 
-use crate::{
-    event::{
-        ClientEvent, NamedPartition, RecordTag,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::{Ledger, sorted_map::SortedMap},
-};
-use history::outcomes::RecordRemoval;
+use crate::event::{ClientEvent, NamedPartition, RecordTag};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::ledger::sorted_map::SortedMap;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
 /// Detects offsets at which clients see two different records.
+pub const INVARIANT: Invariant = Invariant {
+    name: "one_value_per_offset",
+    description: "26: all clients see the same record at a given offset",
+    in_history: InHistory::Always,
+    ..Invariant::stateful::<OneValuePerOffset>(&[EventKind::Client])
+};
+
 #[derive(Default)]
-pub struct OneValuePerOffset {
+struct OneValuePerOffset {
     /// The first record seen at each offset; `None` for one without a tag, which no workload wrote.
     seen: BTreeMap<NamedPartition, SortedMap<Offset, Option<RecordTag>>>,
 }
 
-impl Invariant for OneValuePerOffset {
-    fn name(&self) -> &'static str {
-        "one_value_per_offset"
-    }
-
-    fn description(&self) -> &'static str {
-        "26: all clients see the same record at a given offset"
-    }
-
-    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
-        true
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::CLIENT
-    }
-
+impl Check for OneValuePerOffset {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let (tp, offset, tag) = match observed.event {
             AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true }) => {
@@ -75,15 +60,15 @@ mod tests {
 
     #[test]
     fn check_fails_when_offset_has_two_records() {
-        assert!(Fixture::new(OneValuePerOffset::default()).acknowledged(1, 5).polled(1, 5, 0).verdict.is_ok());
-        assert!(Fixture::new(OneValuePerOffset::default()).acknowledged(1, 5).polled(2, 5, 0).verdict.is_err());
+        assert!(Fixture::new(INVARIANT).acknowledged(1, 5).polled(1, 5, 0).verdict.is_ok());
+        assert!(Fixture::new(INVARIANT).acknowledged(1, 5).polled(2, 5, 0).verdict.is_err());
     }
 
     #[test]
     fn check_fails_when_untagged_record_is_at_acknowledged_offset() {
         let polled = |offset| {
             let foreign = ClientEvent::PolledForeign { from: named_partition(), offset: Offset(offset), reader: 0 };
-            Fixture::new(OneValuePerOffset::default()).acknowledged(1, 5).client(foreign).verdict
+            Fixture::new(INVARIANT).acknowledged(1, 5).client(foreign).verdict
         };
         assert!(polled(6).is_ok());
         assert!(polled(5).is_err());

@@ -2,43 +2,28 @@
 //! and in order, except for records removed in the meantime (Jepsen, `kafka.clj`). It does not receive transaction
 //! markers, nor, with `read_committed`, aborted records.
 
-use crate::{
-    event::{
-        ClientEvent, NamedPartition,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::{Ledger, Visibility},
-};
-use history::outcomes::RecordRemoval;
+use crate::event::{ClientEvent, NamedPartition};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::ledger::Visibility;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
 /// Detects skipped, repeated and reordered records in the polls of standalone consumers.
+pub const INVARIANT: Invariant = Invariant {
+    name: "polls_in_order",
+    description: "29: a consumer receives every record once and in order, except for deleted records",
+    in_history: InHistory::WithoutRemoval,
+    ..Invariant::stateful::<PollsInOrder>(&[EventKind::Client])
+};
+
 #[derive(Default)]
-pub struct PollsInOrder {
+struct PollsInOrder {
     last: BTreeMap<(u32, NamedPartition), Offset>,
     /// The number of losses that can no longer explain a consumer's change of position.
     repositioned: BTreeMap<(u32, NamedPartition), u32>,
 }
 
-impl Invariant for PollsInOrder {
-    fn name(&self) -> &'static str {
-        "polls_in_order"
-    }
-
-    fn description(&self) -> &'static str {
-        "29: a consumer receives every record once and in order, except for deleted records"
-    }
-
-    fn holds_in_history(&self, removal: RecordRemoval) -> bool {
-        removal == RecordRemoval::None
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::CLIENT
-    }
-
+impl Check for PollsInOrder {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Client(
             ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
@@ -105,7 +90,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_poll_skips_or_repeats_record() {
-        let fixture = || Fixture::new(PollsInOrder::default()).cluster().polled(1, 0, 7);
+        let fixture = || Fixture::new(INVARIANT).cluster().polled(1, 0, 7);
         assert!(fixture().polled(2, 1, 7).polled(1, 0, 8).verdict.is_ok());
         assert!(fixture().polled(3, 2, 7).verdict.is_err());
         assert!(fixture().polled(1, 0, 7).verdict.is_err());
@@ -115,7 +100,7 @@ mod tests {
     fn check_allows_skipping_records_that_a_lost_marker_had_aborted() {
         let verdict = |result| {
             let action = TransactionAction::ReadsCommitted { reader: 8, group: None };
-            let fixture = Fixture::new(PollsInOrder::default()).cluster().data(producer(1, 0)).data(producer(2, 0));
+            let fixture = Fixture::new(INVARIANT).cluster().data(producer(1, 0)).data(producer(2, 0));
             let fixture = fixture.observe(-1, AnyEvent::Transaction(&TransactionEvent { client: 8, action }));
             fixture.marker(producer(1, 0), result).truncate(1, 3, 2).elect_uncleanly(1, 1, 2).polled(1, 1, 8).verdict
         };
@@ -128,7 +113,7 @@ mod tests {
         let first_read = |result, reader, offset| {
             let reads_committed =
                 TransactionEvent { client: 8, action: TransactionAction::ReadsCommitted { reader: 8, group: None } };
-            let fixture = Fixture::new(PollsInOrder::default()).cluster().data(producer(1, 0));
+            let fixture = Fixture::new(INVARIANT).cluster().data(producer(1, 0));
             let fixture = fixture.marker(producer(1, 0), result).observe(-1, AnyEvent::Transaction(&reads_committed));
             let fixture = if offset > 0 { fixture } else { fixture.polled(1, 0, reader) };
             fixture.polled(2, 2, reader).verdict
@@ -142,10 +127,9 @@ mod tests {
     #[test]
     fn check_allows_going_back_once_for_each_loss() {
         let after = |kept: &[i64]| {
-            let written =
-                (0..4).fold(Fixture::new(PollsInOrder::default()).cluster(), |it, id| it.data(producer(id, 0)));
+            let written = (0..4).fold(Fixture::new(INVARIANT).cluster(), |it, id| it.data(producer(id, 0)));
             let polled = (0..4).fold(written, |fixture, at| fixture.polled(1, at, 7));
-            let lose = |fixture: Fixture<_>, (epoch, kept): (i32, &i64)| {
+            let lose = |fixture: Fixture, (epoch, kept): (i32, &i64)| {
                 fixture.wait(1).truncate(1, 4, *kept).elect_uncleanly(1, epoch, *kept)
             };
             (1..).zip(kept).fold(polled, lose).polled(1, 2, 7).polled(1, 1, 7)
@@ -158,7 +142,7 @@ mod tests {
     #[test]
     fn check_allows_skipping_only_deleted_records() {
         let deleted = || LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 };
-        let fixture = || Fixture::new(PollsInOrder::default()).cluster().polled(1, 0, 7).log(1, deleted());
+        let fixture = || Fixture::new(INVARIANT).cluster().polled(1, 0, 7).log(1, deleted());
         assert!(fixture().polled(4, 3, 7).verdict.is_ok());
         assert!(fixture().polled(5, 4, 7).verdict.is_err());
     }

@@ -1,52 +1,32 @@
 //! Pure. A consumer never receives a record at or above the highest high watermark that any leader has had. After an
 //! unclean leader election, only the leaders since that election count (KIP-392).
 
-use crate::{
-    event::{
-        ClientEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::ClientEvent;
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use protocol::ids::Offset;
 
 /// Detects reads of uncommitted records.
-pub struct ReadsAreCommitted;
+pub const INVARIANT: Invariant = Invariant {
+    name: "reads_are_committed",
+    description: "34: consumers read only committed records",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateless(&[EventKind::Client], check)
+};
 
-impl Invariant for ReadsAreCommitted {
-    fn name(&self) -> &'static str {
-        "reads_are_committed"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Client(
+        ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
+    ) = observed.event
+    else {
+        return Ok(());
+    };
+    // The final drain is a new client and all brokers have current metadata by then, so it gets no grace period.
+    let at = if *reader == ClientEvent::DRAIN { u64::MAX } else { ledger.now };
+    let committed = ledger.committed.get(&from.by_id()).map_or(Offset::ZERO, |committed| committed.readable_end(at));
+    if *offset < committed {
+        return Ok(());
     }
-
-    fn description(&self) -> &'static str {
-        "34: consumers read only committed records"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::CLIENT
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Client(
-            ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
-        ) = observed.event
-        else {
-            return Ok(());
-        };
-        // The final drain is a new client and all brokers have current metadata by then, so it gets no grace period.
-        let at = if *reader == ClientEvent::DRAIN { u64::MAX } else { ledger.now };
-        let committed =
-            ledger.committed.get(&from.by_id()).map_or(Offset::ZERO, |committed| committed.readable_end(at));
-        if *offset < committed {
-            return Ok(());
-        }
-        Err(format!("{from}: a record was read at offset {offset}, but only offsets below {committed} are committed"))
-    }
+    Err(format!("{from}: a record was read at offset {offset}, but only offsets below {committed} are committed"))
 }
 
 #[cfg(test)]
@@ -59,7 +39,7 @@ mod tests {
     #[test]
     fn check_fails_when_record_above_high_watermark_is_read() {
         let fixture = || {
-            let fixture = Fixture::new(ReadsAreCommitted).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
             fixture.append(1, 1, 0, 8, AppendOrigin::Leader).high_watermark(1, 0, 1, &[1, 2], &[1, 2])
         };
         assert!(fixture().polled(1, 0, 0).verdict.is_ok());
@@ -69,7 +49,7 @@ mod tests {
     #[test]
     fn check_allows_reading_record_lost_in_unclean_election_only_briefly() {
         let reads_after = |seconds, reader| {
-            let fixture = Fixture::new(ReadsAreCommitted).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
             let fixture = fixture
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
                 .record(elected(2, Some(LeaderRecoveryState::Recovering)));
@@ -82,7 +62,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_partition_without_committed_records_is_read() {
-        let fixture = Fixture::new(ReadsAreCommitted).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
         assert!(fixture.polled(1, 0, 0).verdict.is_err());
     }
 }

@@ -1,52 +1,29 @@
 //! Pure. Every record that a consumer receives was produced to the partition that it was read from. This holds under
 //! any amount of data loss: records may disappear, but are never fabricated.
 
-use crate::{
-    event::{
-        ClientEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
-use history::outcomes::RecordRemoval;
+use crate::event::ClientEvent;
+use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Reliance};
 
 /// Detects consumed records that no producer sent to that partition.
-pub struct ReadsWereSent;
+pub const INVARIANT: Invariant = Invariant {
+    name: "reads_were_sent",
+    description: "68: every consumed record was produced to the partition that it was read from",
+    reliance: Reliance::Nothing,
+    in_history: InHistory::Always,
+    ..Invariant::stateless(&[EventKind::Client], check)
+};
 
-impl Invariant for ReadsWereSent {
-    fn name(&self) -> &'static str {
-        "reads_were_sent"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    if let AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) = observed.event
+        && ledger.untagged_topics.as_ref().is_some_and(|foreign| !foreign.contains(&*from.topic))
+    {
+        return Err(format!("an untagged record was read from {from} at {offset}, but was never sent"));
     }
-
-    fn description(&self) -> &'static str {
-        "68: every consumed record was produced to the partition that it was read from"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
-        true
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::CLIENT
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        if let AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) = observed.event
-            && ledger.untagged_topics.as_ref().is_some_and(|foreign| !foreign.contains(&*from.topic))
-        {
-            return Err(format!("an untagged record was read from {from} at {offset}, but was never sent"));
-        }
-        let AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) = observed.event else { return Ok(()) };
-        match ledger.sent.get(*tag) {
-            Some(sent) if sent.to.has_same_name(from) => Ok(()),
-            Some(sent) => Err(format!("record {tag} was read from {from} at {offset}, but was sent to {}", sent.to)),
-            None => Err(format!("record {tag} was read from {from} at {offset}, but was never sent")),
-        }
+    let AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) = observed.event else { return Ok(()) };
+    match ledger.sent.get(*tag) {
+        Some(sent) if sent.to.has_same_name(from) => Ok(()),
+        Some(sent) => Err(format!("record {tag} was read from {from} at {offset}, but was sent to {}", sent.to)),
+        None => Err(format!("record {tag} was read from {from} at {offset}, but was never sent")),
     }
 }
 
@@ -60,7 +37,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_read_record_was_never_sent() {
-        let fixture = || Fixture::new(ReadsWereSent).invoked(1);
+        let fixture = || Fixture::new(INVARIANT).invoked(1);
         assert!(fixture().polled(1, 5, 0).verdict.is_ok());
         assert!(fixture().polled(2, 5, 0).verdict.is_err());
     }
@@ -69,13 +46,13 @@ mod tests {
     fn check_fails_when_record_was_sent_to_another_partition() {
         let elsewhere = NamedPartition { topic: "elsewhere".into(), ..named_partition() };
         let sent = ClientEvent::SendInvoked { to: elsewhere, tag: tag(1), safe: true, keyed: None };
-        assert!(Fixture::new(ReadsWereSent).client(sent).polled(1, 5, 0).verdict.is_err());
+        assert!(Fixture::new(INVARIANT).client(sent).polled(1, 5, 0).verdict.is_err());
     }
 
     #[test]
     fn check_fails_on_untagged_record_when_all_producers_tag_records() {
         let reads = |foreign| {
-            let mut fixture = Fixture::new(ReadsWereSent);
+            let mut fixture = Fixture::new(INVARIANT);
             fixture.ledger.untagged_topics = foreign;
             let (from, offset, reader) = (named_partition(), protocol::ids::Offset(0), 0);
             fixture.client(ClientEvent::PolledForeign { from, offset, reader }).verdict

@@ -1,43 +1,27 @@
 //! Pure. Real-time order: a record that was acknowledged before another was sent has the lower offset.
 
-use crate::{
-    event::{
-        ClientEvent, NamedPartition, RecordTag,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::Ledger,
-};
-use history::outcomes::RecordRemoval;
+use crate::event::{ClientEvent, NamedPartition, RecordTag};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
 use protocol::ids::{Offset, TopicId};
 use std::collections::BTreeMap;
 
 /// Detects acknowledged offsets that contradict the real-time order of sends.
+pub const INVARIANT: Invariant = Invariant {
+    name: "real_time_order",
+    description: "33: a record acknowledged before another is sent has the lower offset",
+    in_history: InHistory::Always,
+    ..Invariant::stateful::<RealTimeOrder>(&[EventKind::Client])
+};
+
 #[derive(Default)]
-pub struct RealTimeOrder {
+struct RealTimeOrder {
     /// The highest acknowledged offset of each partition.
     acknowledged: BTreeMap<NamedPartition, Offset>,
     /// For each pending record, the topic id and the highest acknowledged offset at the time that it was sent.
     at_invocation: BTreeMap<RecordTag, (TopicId, Offset)>,
 }
 
-impl Invariant for RealTimeOrder {
-    fn name(&self) -> &'static str {
-        "real_time_order"
-    }
-
-    fn description(&self) -> &'static str {
-        "33: a record acknowledged before another is sent has the lower offset"
-    }
-
-    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
-        true
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::CLIENT
-    }
-
+impl Check for RealTimeOrder {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Client(ClientEvent::SendInvoked { to, tag, safe: true, .. }) => {
@@ -82,7 +66,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_later_record_gets_lower_offset() {
-        let fixture = || Fixture::new(RealTimeOrder::default()).invoked(1).acknowledged(1, 5).invoked(2);
+        let fixture = || Fixture::new(INVARIANT).invoked(1).acknowledged(1, 5).invoked(2);
         assert!(fixture().acknowledged(2, 6).verdict.is_ok());
         assert!(fixture().acknowledged(2, 4).verdict.is_err());
     }
@@ -91,7 +75,7 @@ mod tests {
     fn check_covers_record_sent_before_topic_id_is_known() {
         let to = NamedPartition { topic_id: TopicId::ZERO, ..named_partition() };
         let invoked = ClientEvent::SendInvoked { to, tag: tag(2), safe: true, keyed: None };
-        let fixture = Fixture::new(RealTimeOrder::default()).cluster().invoked(1).acknowledged(1, 5).client(invoked);
+        let fixture = Fixture::new(INVARIANT).cluster().invoked(1).acknowledged(1, 5).client(invoked);
         assert!(fixture.acknowledged(2, 4).verdict.is_err());
     }
 }

@@ -7,19 +7,21 @@ mod coordinators;
 mod logs;
 mod lookups;
 
-use crate::{
-    event::{
-        Entry, Exchange,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::{AnswerSource, Ledger},
-};
+use crate::event::{Entry, Exchange};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::ledger::AnswerSource;
 use protocol::api;
 
 /// Detects responses whose contents the ledger contradicts.
+pub const INVARIANT: Invariant = Invariant {
+    name: "responses_match_cluster",
+    description: "141: the leaders, offsets, assignments and listings in a response were true while its request was \
+                  pending",
+    ..Invariant::stateful::<ResponsesMatchCluster>(&[EventKind::Exchange])
+};
+
 #[derive(Default)]
-pub struct ResponsesMatchCluster {
+struct ResponsesMatchCluster {
     commits: coordinators::AcknowledgedCommits,
 }
 
@@ -61,19 +63,7 @@ impl ResponsesMatchCluster {
     }
 }
 
-impl Invariant for ResponsesMatchCluster {
-    fn name(&self) -> &'static str {
-        "responses_match_cluster"
-    }
-
-    fn description(&self) -> &'static str {
-        "141: the leaders, offsets, assignments and listings in a response were true while its request was pending"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::EXCHANGE
-    }
-
+impl Check for ResponsesMatchCluster {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
         for entry in exchange.answers() {
@@ -100,8 +90,8 @@ mod tests {
         ids::{TopicId, TopicPartition},
     };
 
-    fn leading() -> Fixture<ResponsesMatchCluster> {
-        let fixture = Fixture::new(ResponsesMatchCluster::default()).cluster().lead(1, 0, 0);
+    fn leading() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0);
         let next = fixture.ledger.image.offset();
         fixture.replica(1, broker_event::ReplicaEvent::MetadataImage { next, digest: 0 })
     }

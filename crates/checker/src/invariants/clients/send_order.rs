@@ -1,41 +1,25 @@
 //! Pure. Nonmonotonic send: the final drain reads the records of one idempotent producer in one partition in the order
 //! in which they were sent (KIP-98; Jepsen, `kafka.clj`).
 
-use crate::{
-    event::{
-        ClientEvent, NamedPartition, RecordTag,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::Ledger,
-};
-use history::outcomes::RecordRemoval;
+use crate::event::{ClientEvent, NamedPartition, RecordTag};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
 /// Detects reordered records from idempotent producers.
+pub const INVARIANT: Invariant = Invariant {
+    name: "send_order",
+    description: "31: an idempotent producer's records appear in send order",
+    in_history: InHistory::Always,
+    ..Invariant::stateful::<SendOrder>(&[EventKind::Client])
+};
+
 #[derive(Default)]
-pub struct SendOrder {
+struct SendOrder {
     last: BTreeMap<(NamedPartition, u32), (RecordTag, Offset)>,
 }
 
-impl Invariant for SendOrder {
-    fn name(&self) -> &'static str {
-        "send_order"
-    }
-
-    fn description(&self) -> &'static str {
-        "31: an idempotent producer's records appear in send order"
-    }
-
-    fn holds_in_history(&self, _removal: RecordRemoval) -> bool {
-        true
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::CLIENT
-    }
-
+impl Check for SendOrder {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Client(ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN })
@@ -60,7 +44,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_records_are_out_of_send_order() {
-        let fixture = || Fixture::new(SendOrder::default()).invoked(1).invoked(2);
+        let fixture = || Fixture::new(INVARIANT).invoked(1).invoked(2);
         assert!(fixture().polled(1, 5, ClientEvent::DRAIN).polled(2, 6, ClientEvent::DRAIN).verdict.is_ok());
         assert!(fixture().polled(2, 5, ClientEvent::DRAIN).polled(1, 6, ClientEvent::DRAIN).verdict.is_err());
     }

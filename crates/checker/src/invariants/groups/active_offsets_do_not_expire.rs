@@ -7,11 +7,7 @@
 //! coordinator's metadata at the time of the commit determines that topic. The exemption does not extend to a later
 //! topic of the same name.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use groups::{
     ids::{GroupId, TopicName},
@@ -24,30 +20,22 @@ use std::collections::{BTreeMap, BTreeSet};
 type CommitKey = (GroupId, TopicName, PartitionIndex, Offset, WallMillis, Option<TopicId>);
 
 /// Detects offset tombstones for topics that the group still subscribes to.
+pub const INVARIANT: Invariant = Invariant {
+    name: "active_offsets_do_not_expire",
+    description: "58: a group's offsets are retained while a member subscribes to the topic, or a transaction has one \
+                  pending",
+    reliance: Reliance::Group,
+    ..Invariant::stateful::<ActiveOffsetsDoNotExpire>(&[EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct ActiveOffsetsDoNotExpire {
+struct ActiveOffsetsDoNotExpire {
     /// The topic id behind each commit outside a transaction; `None` if the coordinator knew no topic of that name. It
     /// includes commits that were truncated, so the coordinator's own log decides which one a tombstone removes.
     topics: BTreeMap<CommitKey, Option<TopicId>>,
 }
 
-impl Invariant for ActiveOffsetsDoNotExpire {
-    fn name(&self) -> &'static str {
-        "active_offsets_do_not_expire"
-    }
-
-    fn description(&self) -> &'static str {
-        "58: a group's offsets are retained while a member subscribes to the topic, or a transaction has one pending"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Group
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
+impl Check for ActiveOffsetsDoNotExpire {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. }) =
             observed.event
@@ -158,9 +146,7 @@ mod tests {
     use protocol::transaction::TransactionResult;
     use storage::event::AppendOrigin;
 
-    type Checked = Fixture<ActiveOffsetsDoNotExpire>;
-
-    impl Checked {
+    impl Fixture {
         /// The coordinator on broker 1 appends each record to its log as a batch, from `offset` onward.
         fn logs(self, offset: i64, leader_epoch: i32, records: Vec<GroupRecord>) -> Self {
             (offset..).zip(records).fold(self, |fixture, (at, record)| {
@@ -224,7 +210,7 @@ mod tests {
     fn expires(mut before: Vec<GroupRecord>) -> Result<(), String> {
         before.push(commit(5, ""));
         let count = before.len() as i64;
-        let fixture = Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 1, before);
+        let fixture = Fixture::new(INVARIANT).cluster().logs(0, 1, before);
         fixture.groups(count, 1, vec![tombstone()]).verdict
     }
 
@@ -244,8 +230,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_pending_offset_or_its_group_is_removed() {
-        let pending =
-            || Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().offsets_log(0, Some(7), commit(5, ""));
+        let pending = || Fixture::new(INVARIANT).cluster().offsets_log(0, Some(7), commit(5, ""));
         let deleted = || GroupRecord::ClassicGroup { group: "readers".into(), value: None };
         for record in [tombstone(), deleted()] {
             assert!(pending().groups(1, 1, vec![record.clone()]).verdict.is_err());
@@ -259,7 +244,7 @@ mod tests {
     fn check_ignores_tombstone_from_stale_coordinator() {
         let expires_in = |leader_epoch| {
             let committed = vec![consumer(&[&orders_name().topic], None), commit(5, "")];
-            let fixture = Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 2, committed);
+            let fixture = Fixture::new(INVARIANT).cluster().logs(0, 2, committed);
             fixture.groups(2, leader_epoch, vec![tombstone()]).verdict
         };
         assert!(expires_in(1).is_ok());
@@ -270,11 +255,8 @@ mod tests {
     fn check_allows_offset_removal_for_deleted_topic_but_not_for_recreated_one() {
         let topic_id = orders().topic_id;
         let committed =
-            |fixture: Checked, at| fixture.logs(at, 1, vec![consumer(&[&orders_name().topic], None), commit(5, "")]);
-        let deleted = || {
-            committed(Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster(), 0)
-                .record(Record::RemoveTopic { topic_id })
-        };
+            |fixture: Fixture, at| fixture.logs(at, 1, vec![consumer(&[&orders_name().topic], None), commit(5, "")]);
+        let deleted = || committed(Fixture::new(INVARIANT).cluster(), 0).record(Record::RemoveTopic { topic_id });
         assert!(deleted().groups(2, 1, vec![tombstone()]).verdict.is_ok());
         let next = TopicId(uuid::Uuid::from_u128(8));
         let recreated = || deleted().record(Record::Topic { name: "orders".into(), topic_id: next });
@@ -286,9 +268,9 @@ mod tests {
     fn check_ignores_records_that_were_truncated_from_log_of_coordinator() {
         let committed = || {
             let records = vec![consumer(&[&orders_name().topic], None), commit(5, "")];
-            Checked::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 1, records)
+            Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 1, records)
         };
-        let expires_after_truncation = |fixture: Checked| {
+        let expires_after_truncation = |fixture: Fixture| {
             assert_eq!(fixture.verdict, Ok(()));
             fixture.truncate(1, 4, 2).logs(2, 2, vec![tombstone()]).verdict
         };

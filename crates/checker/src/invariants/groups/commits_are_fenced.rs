@@ -6,14 +6,8 @@
 //! A member that rejoins with epoch 0 has not kept its partitions, even if it gets the same ones back. The assignments
 //! in the log do not show such a rejoin, but the member's requests do.
 
-use crate::{
-    event::{
-        Exchange, GroupMember, MemberAction, MemberEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::{Exchange, GroupMember, MemberAction, MemberEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::{OffsetsAction, ReplicaEvent};
 use groups::record::{CommittedOffset, CurrentAssignmentValue, Record};
 use protocol::{
@@ -26,8 +20,15 @@ use std::collections::BTreeMap;
 const REMOVED: i32 = i32::MAX;
 
 /// Detects accepted offset commits that carry a stale generation or member epoch.
+pub const INVARIANT: Invariant = Invariant {
+    name: "commits_are_fenced",
+    description: "55: an offset commit with a stale generation or member epoch is never accepted",
+    reliance: Reliance::Group,
+    ..Invariant::stateful::<CommitsAreFenced>(&[EventKind::Member, EventKind::Replica, EventKind::Exchange])
+};
+
 #[derive(Default)]
-pub struct CommitsAreFenced {
+struct CommitsAreFenced {
     /// For each pending commit, as of its invocation: the committed generation or member epoch, the one that the member
     /// had, and the member id.
     pending: BTreeMap<(GroupMember, u64), (i32, i32, String)>,
@@ -36,23 +37,7 @@ pub struct CommitsAreFenced {
     reached: BTreeMap<GroupMember, i32>,
 }
 
-impl Invariant for CommitsAreFenced {
-    fn name(&self) -> &'static str {
-        "commits_are_fenced"
-    }
-
-    fn description(&self) -> &'static str {
-        "55: an offset commit with a stale generation or member epoch is never accepted"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Group
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::MEMBER | EventKinds::REPLICA | EventKinds::EXCHANGE
-    }
-
+impl Check for CommitsAreFenced {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if let AnyEvent::Exchange(exchange) = observed.event {
             return check_rejoined(ledger, exchange);
@@ -205,7 +190,7 @@ mod tests {
     #[test]
     fn check_fails_when_commit_has_stale_generation() {
         let verdict = |before, after| {
-            let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![generation(4)]);
+            let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![generation(4)]);
             let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
             commits(before, after).into_iter().fold(fixture, Fixture::member).verdict
         };
@@ -217,7 +202,7 @@ mod tests {
     fn check_fails_when_transactional_commit_is_stale() {
         for record in [generation(4), assignment("a", 4, &[], &[])] {
             for (generation, is_valid) in [(4, true), (-1, true), (3, false)] {
-                let fixture = Fixture::new(CommitsAreFenced::default()).cluster().offsets_log(0, None, record.clone());
+                let fixture = Fixture::new(INVARIANT).cluster().offsets_log(0, None, record.clone());
                 let action = OffsetsAction::CommitAccepted {
                     group: "readers".into(),
                     member: "a".into(),
@@ -232,11 +217,7 @@ mod tests {
     #[test]
     fn check_fails_when_commit_has_stale_member_epoch() {
         let verdict = |epoch, member_id: &str| {
-            let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(
-                0,
-                1,
-                vec![assignment(member_id, 4, &[], &[])],
-            );
+            let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![assignment(member_id, 4, &[], &[])]);
             let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
             commits(epoch, epoch).into_iter().fold(fixture, Fixture::member).verdict
         };
@@ -254,7 +235,7 @@ mod tests {
             let assignments = [(3, &[0][..]), (4, meanwhile), (5, &[0])];
             let mut records = assignments.map(|(epoch, assigned)| assignment("a", epoch, assigned, &[])).to_vec();
             records.push(offset);
-            let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, records);
+            let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, records);
             commits(3, 3).into_iter().fold(fixture, Fixture::member).verdict
         };
         assert!(verdict(&[0]).is_ok());
@@ -263,7 +244,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_commit_has_epoch_from_before_rejoin() {
-        let rejoined = || Fixture::new(CommitsAreFenced::default()).cluster().exchange(1, consumer_join(4)).wait(1);
+        let rejoined = || Fixture::new(INVARIANT).cluster().exchange(1, consumer_join(4)).wait(1);
         assert_eq!(rejoined().exchange(1, offset_commit(4)).verdict, Ok(()));
         assert!(rejoined().exchange(1, offset_commit(3)).verdict.is_err());
     }
@@ -271,8 +252,7 @@ mod tests {
     #[test]
     fn check_allows_queued_commit_sent_in_epoch_of_later_commit() {
         let verdict = |generation| {
-            let fixture =
-                Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
+            let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
             let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
             let [invoked, acknowledged] = commits(3, -1);
             let action =
@@ -286,7 +266,7 @@ mod tests {
     #[test]
     fn check_allows_commit_when_generation_advances_while_in_flight() {
         let [invoked, acknowledged] = commits(3, 3);
-        let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![generation(3)]);
+        let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![generation(3)]);
         let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(invoked);
         let fixture = fixture.groups(1, 1, vec![generation(4)]).high_watermark(1, 1, 2, &[1, 2, 3], &[1, 2, 3]);
         assert!(fixture.member(acknowledged).verdict.is_ok());
@@ -295,7 +275,7 @@ mod tests {
     #[test]
     fn check_fails_when_commit_is_written_after_next_generation() {
         let written = |is_late: bool| {
-            let fixture = Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![generation(4)]);
+            let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![generation(4)]);
             let [invoked, acknowledged] = commits(4, 4);
             let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(invoked);
             let (commit, next) = (commit(5, &member(1).commit_metadata(0)), generation(5));
@@ -309,8 +289,7 @@ mod tests {
     #[test]
     fn check_fails_when_commit_is_written_after_member_removal() {
         let written = |is_late: bool| {
-            let fixture =
-                Fixture::new(CommitsAreFenced::default()).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
+            let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
             let [invoked, acknowledged] = commits(4, 4);
             let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(invoked);
             let tombstone = Record::CurrentAssignment { group: "readers".into(), member: "a".into(), value: None };

@@ -5,11 +5,8 @@
 //! A batch that no coordinator wrote has no effect on group state. Exemption: after a failed write to the partition,
 //! part of the write may be in the log although the coordinator never reported it, so its contents are unknown.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{BatchContents, Exemption, Ledger},
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::{BatchContents, Exemption};
 use broker_event::ReplicaEvent;
 use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -17,29 +14,20 @@ use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 /// Compares the state that a coordinator loads with a replay of the uncompacted log.
+pub const INVARIANT: Invariant = Invariant {
+    name: "coordinator_state_matches_log",
+    description: "59: a coordinator loads the group state that was written, with or without compaction",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateful::<CoordinatorStateMatchesLog>(&[EventKind::Replica, EventKind::Log])
+};
+
 #[derive(Default)]
-pub struct CoordinatorStateMatchesLog {
+struct CoordinatorStateMatchesLog {
     /// The partitions that have had a failed write.
     failed: BTreeSet<TopicPartition>,
 }
 
-impl Invariant for CoordinatorStateMatchesLog {
-    fn name(&self) -> &'static str {
-        "coordinator_state_matches_log"
-    }
-
-    fn description(&self) -> &'static str {
-        "59: a coordinator loads the group state that was written, with or without compaction"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::LOG
-    }
-
+impl Check for CoordinatorStateMatchesLog {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if let AnyEvent::Log(LogEvent::Failed { partition, .. }) = observed.event {
             self.failed.insert(*partition);
@@ -94,13 +82,13 @@ mod tests {
     use storage::event::AppendOrigin;
 
     /// Two batches are written, and broker 2 has replicated the first `batches` of them.
-    fn replicated(batches: i64) -> Fixture<CoordinatorStateMatchesLog> {
-        let fixture = Fixture::new(CoordinatorStateMatchesLog::default()).cluster();
+    fn replicated(batches: i64) -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         let fixture = fixture.groups(0, 1, vec![commit(5, "a")]).groups(1, 1, vec![epoch(3)]);
         (0..batches).fold(fixture, |fixture, at| fixture.append(2, at, 1, at as u32, AppendOrigin::Follower))
     }
 
-    fn loads(fixture: Fixture<CoordinatorStateMatchesLog>, end: i64, records: Vec<Record>) -> Result<(), String> {
+    fn loads(fixture: Fixture, end: i64, records: Vec<Record>) -> Result<(), String> {
         let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
         records.into_iter().for_each(|record| groups.load(record));
         let (partition, leader_epoch) = (orders(), LeaderEpoch(2));

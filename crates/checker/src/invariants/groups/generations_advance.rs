@@ -2,62 +2,43 @@
 //! across coordinator failovers. No member is assigned partitions in an uncommitted generation or epoch (A18: the
 //! assignment is persisted before the SyncGroup response; KIP-848: and before the heartbeat response).
 
-use crate::{
-    event::{
-        MemberAction, MemberEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::{MemberAction, MemberEvent};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use groups::{ids::MemberEpoch, record::Record};
 use protocol::ids::Offset;
 
 /// Detects generations and epochs that decrease, or that reach a member before they are committed.
-pub struct GenerationsAdvance;
+pub const INVARIANT: Invariant = Invariant {
+    name: "generations_advance",
+    description: "56: a group's generation or epoch never decreases, and is committed before a member receives it",
+    reliance: Reliance::Group,
+    ..Invariant::stateless(&[EventKind::Replica, EventKind::Member], check)
+};
 
-impl Invariant for GenerationsAdvance {
-    fn name(&self) -> &'static str {
-        "generations_advance"
-    }
-
-    fn description(&self) -> &'static str {
-        "56: a group's generation or epoch never decreases, and is committed before a member receives it"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Group
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::MEMBER
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        match observed.event {
-            AnyEvent::Replica(ReplicaEvent::GroupsWritten {
-                partition, leader_epoch, base_offset, records, ..
-            }) if ledger.groups.is_latest(*partition, *leader_epoch) => {
-                records.iter().try_for_each(|record| check_monotonic(ledger, *base_offset, record))
-            }
-            // A member that has been fenced in the meantime reports a negative generation.
-            AnyEvent::Member(MemberEvent { member, action: MemberAction::Assigned { id, generation, .. } })
-                if *generation >= 0 =>
-            {
-                let committed = ledger.group_high_watermark(&member.group);
-                let classic = ledger.groups.classic(&member.group).filter(|(end, _)| *end <= committed);
-                let assignments = ledger.groups.assignments(&member.group);
-                let assignments = assignments.filter(|(end, owner, _)| *end <= committed && ***owner == **id);
-                let generations = classic.filter_map(|(_, value)| Some(value?.generation.0));
-                let mut known = generations.chain(assignments.filter_map(|(_, _, value)| Some(value?.member_epoch.0)));
-                if !known.any(|known| known == *generation) {
-                    return Err(format!("{member} is in generation {generation}, which is not committed"));
-                }
-                Ok(())
-            }
-            _ => Ok(()),
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    match observed.event {
+        AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. })
+            if ledger.groups.is_latest(*partition, *leader_epoch) =>
+        {
+            records.iter().try_for_each(|record| check_monotonic(ledger, *base_offset, record))
         }
+        // A member that has been fenced in the meantime reports a negative generation.
+        AnyEvent::Member(MemberEvent { member, action: MemberAction::Assigned { id, generation, .. } })
+            if *generation >= 0 =>
+        {
+            let committed = ledger.group_high_watermark(&member.group);
+            let classic = ledger.groups.classic(&member.group).filter(|(end, _)| *end <= committed);
+            let assignments = ledger.groups.assignments(&member.group);
+            let assignments = assignments.filter(|(end, owner, _)| *end <= committed && ***owner == **id);
+            let generations = classic.filter_map(|(_, value)| Some(value?.generation.0));
+            let mut known = generations.chain(assignments.filter_map(|(_, _, value)| Some(value?.member_epoch.0)));
+            if !known.any(|known| known == *generation) {
+                return Err(format!("{member} is in generation {generation}, which is not committed"));
+            }
+            Ok(())
+        }
+        _ => Ok(()),
     }
 }
 
@@ -104,7 +85,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_generation_decreases() {
-        let fixture = || Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![generation(4)]);
+        let fixture = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![generation(4)]);
         assert!(fixture().groups(1, 1, vec![generation(4)]).groups(2, 1, vec![generation(5)]).verdict.is_ok());
         assert!(fixture().groups(1, 1, vec![generation(3)]).verdict.is_err());
         // The new coordinator never had generation 4, and no member received it.
@@ -119,7 +100,7 @@ mod tests {
     #[test]
     fn check_fails_when_group_or_member_epoch_decreases() {
         let member_a = |epoch| assignment("a", epoch, &[], &[]);
-        let fixture = || Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![epoch(4), member_a(4)]);
+        let fixture = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![epoch(4), member_a(4)]);
         assert!(fixture().groups(2, 1, vec![epoch(5), member_a(5)]).groups(4, 1, vec![member_a(-2)]).verdict.is_ok());
         assert!(fixture().groups(2, 1, vec![epoch(3)]).verdict.is_err());
         assert!(fixture().groups(2, 1, vec![member_a(3)]).verdict.is_err());
@@ -128,7 +109,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_member_is_assigned_in_uncommitted_epoch() {
-        let written = || Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
+        let written = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![assignment("a", 4, &[], &[])]);
         assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict.is_ok());
         assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(5)).verdict.is_err());
         assert!(written().member(assigned(4)).verdict.is_err());
@@ -136,7 +117,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_member_is_assigned_in_uncommitted_generation() {
-        let written = || Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![generation(4)]);
+        let written = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![generation(4)]);
         assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict.is_ok());
         assert!(written().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(5)).verdict.is_err());
         assert!(written().member(assigned(4)).verdict.is_err());
@@ -145,7 +126,7 @@ mod tests {
     #[test]
     fn check_fails_when_epoch_is_committed_only_for_another_member() {
         let verdict = |id: &str| {
-            let fixture = Fixture::new(GenerationsAdvance).cluster().groups(0, 1, vec![assignment(id, 4, &[], &[])]);
+            let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![assignment(id, 4, &[], &[])]);
             fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).member(assigned(4)).verdict
         };
         assert!(verdict("a").is_ok());

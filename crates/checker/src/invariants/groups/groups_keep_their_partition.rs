@@ -4,40 +4,27 @@
 //!
 //! There are no exemptions: the controller rejects adding partitions to `__consumer_offsets`.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::{OffsetsAction, ReplicaEvent};
 use groups::ids::GroupId;
 use protocol::ids::TopicPartition;
 use std::collections::BTreeMap;
 
 /// Detects groups whose records are written to more than one partition.
+pub const INVARIANT: Invariant = Invariant {
+    name: "groups_keep_their_partition",
+    description: "60: a group stays in one partition of __consumer_offsets, with its members and offsets",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<GroupsKeepTheirPartition>(&[EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct GroupsKeepTheirPartition {
+struct GroupsKeepTheirPartition {
     /// The partition that received each group's first record.
     partitions: BTreeMap<GroupId, TopicPartition>,
 }
 
-impl Invariant for GroupsKeepTheirPartition {
-    fn name(&self) -> &'static str {
-        "groups_keep_their_partition"
-    }
-
-    fn description(&self) -> &'static str {
-        "60: a group stays in one partition of __consumer_offsets, with its members and offsets"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
+impl Check for GroupsKeepTheirPartition {
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Replica(
             ReplicaEvent::GroupsWritten { partition, records, .. }
@@ -69,7 +56,7 @@ mod tests {
     #[test]
     fn check_fails_when_group_is_written_to_two_partitions() {
         let written = |partition| {
-            let fixture = Fixture::new(GroupsKeepTheirPartition::default()).cluster().groups(0, 1, vec![commit(5, "")]);
+            let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, vec![commit(5, "")]);
             let partition = TopicPartition { partition: PartitionIndex(partition), ..orders() };
             let (leader_epoch, base_offset, end) = (LeaderEpoch(1), Offset(7), Offset(8));
             let records = vec![commit(6, "")].into();

@@ -12,14 +12,9 @@
 //!   acknowledged and need not be read.
 //! - The group has stopped at a transaction that hangs because faults destroyed its marker or its state.
 
-use crate::{
-    event::{
-        ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance, RunEnd},
-    ledger::{Exemption, Ledger},
-};
+use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance, RunEnd};
+use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use groups::record::Record;
 use protocol::ids::{Offset, TopicPartition};
@@ -30,8 +25,20 @@ use std::{
 use storage::event::{AppendOrigin, LogEvent};
 
 /// Detects records that a consumer group commits past, or never reads.
+pub const INVARIANT: Invariant = Invariant {
+    name: "groups_skip_nothing",
+    description: "71: a group commits only offsets that it has read up to, and eventually reads every record",
+    reliance: Reliance::Group,
+    ..Invariant::stateful::<GroupsSkipNothing>(&[
+        EventKind::Replica,
+        EventKind::Client,
+        EventKind::Member,
+        EventKind::Log,
+    ])
+};
+
 #[derive(Default)]
-pub struct GroupsSkipNothing {
+struct GroupsSkipNothing {
     /// For each group, the topics from which its members were assigned partitions.
     topics: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// The offset of each partition's last record, which is written after the groups have stopped.
@@ -44,23 +51,7 @@ pub struct GroupsSkipNothing {
     first_late: BTreeMap<TopicPartition, Offset>,
 }
 
-impl Invariant for GroupsSkipNothing {
-    fn name(&self) -> &'static str {
-        "groups_skip_nothing"
-    }
-
-    fn description(&self) -> &'static str {
-        "71: a group commits only offsets that it has read up to, and eventually reads every record"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Group
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::MEMBER | EventKinds::LOG
-    }
-
+impl Check for GroupsSkipNothing {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if let AnyEvent::Member(MemberEvent { member, action }) = observed.event
             && let MemberAction::Assigned { partitions, .. } | MemberAction::Revoked { partitions, .. } = action
@@ -155,12 +146,12 @@ mod tests {
     };
     use protocol::{ids::PartitionIndex, transaction::TransactionResult};
 
-    fn started() -> Fixture<GroupsSkipNothing> {
+    fn started() -> Fixture {
         let assigned = MemberAction::Assigned { id: "a".into(), generation: 1, partitions: vec![orders_name()] };
-        Fixture::new(GroupsSkipNothing::default()).cluster().member(MemberEvent { member: member(1), action: assigned })
+        Fixture::new(INVARIANT).cluster().member(MemberEvent { member: member(1), action: assigned })
     }
 
-    fn reads(fixture: Fixture<GroupsSkipNothing>, offset: i64) -> Fixture<GroupsSkipNothing> {
+    fn reads(fixture: Fixture, offset: i64) -> Fixture {
         let tag = tag(offset as u64);
         fixture.client(ClientEvent::Polled {
             from: named_partition(),
@@ -180,7 +171,7 @@ mod tests {
 
     #[test]
     fn check_fails_at_end_when_record_was_never_read() {
-        let ends = |fixture: Fixture<GroupsSkipNothing>| {
+        let ends = |fixture: Fixture| {
             let tag = RecordTag { writer: RecordTag::DRAIN_WRITER, operation: 0 };
             let last =
                 ClientEvent::SendAcknowledged { to: named_partition(), tag, offset: Some(Offset(2)), safe: true };

@@ -4,42 +4,23 @@
 //! A member that is rejected because another member uses its `group.instance.id`, or did until it crashed, is reported
 //! as terminated instead.
 
-use crate::{
-    event::{
-        MemberAction, MemberEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::{MemberAction, MemberEvent};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 
 /// Detects group members that a coordinator rejects without cause.
-pub struct MembersAreAdmitted;
+pub const INVARIANT: Invariant = Invariant {
+    name: "members_are_admitted",
+    description: "91: a coordinator admits every member that follows the group protocol",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateless(&[EventKind::Member], check)
+};
 
-impl Invariant for MembersAreAdmitted {
-    fn name(&self) -> &'static str {
-        "members_are_admitted"
-    }
-
-    fn description(&self) -> &'static str {
-        "91: a coordinator admits every member that follows the group protocol"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::MEMBER
-    }
-
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        match observed.event {
-            AnyEvent::Member(MemberEvent { member, action: MemberAction::Rejected { error } }) => {
-                Err(format!("{member} was rejected by the coordinator: {error}"))
-            }
-            _ => Ok(()),
+fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    match observed.event {
+        AnyEvent::Member(MemberEvent { member, action: MemberAction::Rejected { error } }) => {
+            Err(format!("{member} was rejected by the coordinator: {error}"))
         }
+        _ => Ok(()),
     }
 }
 
@@ -50,7 +31,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_member_is_rejected() {
-        let run = |action| Fixture::new(MembersAreAdmitted).member(MemberEvent { member: member(1), action });
+        let run = |action| Fixture::new(INVARIANT).member(MemberEvent { member: member(1), action });
         assert!(run(MemberAction::Rejected { error: "the group is full".into() }).verdict.is_err());
         assert!(run(MemberAction::Ended).verdict.is_ok());
     }

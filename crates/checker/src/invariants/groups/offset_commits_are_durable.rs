@@ -6,44 +6,29 @@
 //! Exemption: an acknowledged commit may be absent from the log if the same member has committed a newer offset,
 //! because the client then drops the older commits that it has not sent yet.
 
-use crate::{
-    event::{
-        CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::{CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use groups::record::CommittedOffset;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 
 /// Detects lost offset commits, and offset fetches that return stale or uncommitted offsets.
+pub const INVARIANT: Invariant = Invariant {
+    name: "offset_commits_are_durable",
+    description: "57: an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one",
+    reliance: Reliance::Group,
+    ..Invariant::stateful::<OffsetCommitsAreDurable>(&[EventKind::Member])
+};
+
 #[derive(Default)]
-pub struct OffsetCommitsAreDurable {
+struct OffsetCommitsAreDurable {
     invoked: BTreeMap<(GroupMember, u64), BTreeMap<PartitionName, CommitValue>>,
     /// For each pending offset fetch, the end offset of the batch with the last commit that was committed at its
     /// invocation.
     floors: BTreeMap<(GroupMember, u64), BTreeMap<PartitionName, Option<Offset>>>,
 }
 
-impl Invariant for OffsetCommitsAreDurable {
-    fn name(&self) -> &'static str {
-        "offset_commits_are_durable"
-    }
-
-    fn description(&self) -> &'static str {
-        "57: an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Group
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::MEMBER
-    }
-
+impl Check for OffsetCommitsAreDurable {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
         match action {
@@ -161,8 +146,8 @@ mod tests {
         MemberEvent { member: member(2), action: MemberAction::FetchCompleted { attempt: 0, offsets } }
     }
 
-    fn fixture() -> Fixture<OffsetCommitsAreDurable> {
-        Fixture::new(OffsetCommitsAreDurable::default()).cluster()
+    fn fixture() -> Fixture {
+        Fixture::new(INVARIANT).cluster()
     }
 
     #[test]
@@ -228,10 +213,8 @@ mod tests {
 
     #[test]
     fn check_expects_commit_of_superseded_coordinator_when_later_leader_has_it() {
-        let stale = |it: Fixture<OffsetCommitsAreDurable>| {
-            it.append(1, 0, 1, 7, AppendOrigin::Leader).groups(0, 1, vec![commit(5, "a")])
-        };
-        let newer = |it: Fixture<OffsetCommitsAreDurable>| it.groups(0, 2, vec![commit(7, "b")]);
+        let stale = |it: Fixture| it.append(1, 0, 1, 7, AppendOrigin::Leader).groups(0, 1, vec![commit(5, "a")]);
+        let newer = |it: Fixture| it.groups(0, 2, vec![commit(7, "b")]);
         for is_overwritten in [false, true] {
             let fetches = |offset, metadata: &str| {
                 let written = if is_overwritten { newer(stale(fixture())) } else { stale(newer(fixture())) };

@@ -9,21 +9,22 @@
 //! - A member committed its position in the earlier topic after the coordinator had learned of the new one.
 //!   OffsetCommit has no topic ids before version 10, so the coordinator cannot distinguish the two topics.
 
-use crate::{
-    event::{
-        GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::{GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use groups::record::CommittedOffset;
 use protocol::ids::BrokerId;
 use std::collections::BTreeMap;
 
 /// Detects offset fetches that return an offset of a deleted topic of the same name.
+pub const INVARIANT: Invariant = Invariant {
+    name: "offsets_belong_to_topic",
+    description: "58: fetched offsets belong to the topic that currently has the name",
+    reliance: Reliance::Group,
+    ..Invariant::stateful::<OffsetsBelongToTopic>(&[EventKind::Member])
+};
+
 #[derive(Default)]
-pub struct OffsetsBelongToTopic {
+struct OffsetsBelongToTopic {
     /// For each pending offset fetch, the coordinator and the requested partitions whose current topic it knows.
     pending: BTreeMap<(GroupMember, u64), (BrokerId, Vec<NamedPartition>)>,
 }
@@ -39,23 +40,7 @@ fn resolve(ledger: &Ledger, broker: BrokerId, tp: &PartitionName) -> Option<Name
     ledger.image_of(broker).topic(at.topic_id).is_some().then_some(at)
 }
 
-impl Invariant for OffsetsBelongToTopic {
-    fn name(&self) -> &'static str {
-        "offsets_belong_to_topic"
-    }
-
-    fn description(&self) -> &'static str {
-        "58: fetched offsets belong to the topic that currently has the name"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Group
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::MEMBER
-    }
-
+impl Check for OffsetsBelongToTopic {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
         match action {
@@ -116,15 +101,15 @@ mod tests {
         TopicPartition { topic_id: TopicId(Uuid::from_u128(9)), partition: PartitionIndex(0) };
 
     /// A member has read two records of the topic and committed them.
-    fn committed(topic_id: TopicId) -> Fixture<OffsetsBelongToTopic> {
-        let fixture = Fixture::new(OffsetsBelongToTopic::default()).cluster();
+    fn committed(topic_id: TopicId) -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         let mut record = commit(2, "");
         if let groups::record::Record::Offset { value: Some(value), .. } = &mut record {
             value.topic_id = Some(topic_id);
         }
         let fixture =
             fixture.record(Record::Topic { name: "__consumer_offsets".into(), topic_id: OFFSETS_TP.topic_id });
-        let reads = |fixture: Fixture<_>, offset| {
+        let reads = |fixture: Fixture, offset| {
             let (tag, reader) = (tag(offset as u64), member(1).reader);
             fixture.client(ClientEvent::Polled { from: named_partition(), offset: Offset(offset), tag, reader })
         };
@@ -142,7 +127,7 @@ mod tests {
         reads(reads(fixture, 0), 1).replica(1, written)
     }
 
-    fn fetch_returns(fixture: Fixture<OffsetsBelongToTopic>, offset: i64) -> Result<(), String> {
+    fn fetch_returns(fixture: Fixture, offset: i64) -> Result<(), String> {
         let request = MemberAction::FetchInvoked { attempt: 0, partitions: vec![orders_name()] };
         let offsets = [(orders_name(), (Offset(offset), String::new()))].into();
         let response = MemberAction::FetchCompleted { attempt: 0, offsets };

@@ -1,43 +1,28 @@
 //! Pure. Coordinator failover: a group or transaction coordinator writes only in a leader epoch in which it has loaded
 //! all committed records of its partition (`CoordinatorRuntime.scheduleLoadOperation`).
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::{ReplicaEvent, TransactionEvent};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
 /// Detects coordinators that load incompletely, or that write without loading.
+pub const INVARIANT: Invariant = Invariant {
+    name: "one_coordinator",
+    description: "60: a coordinator writes only after it has loaded its whole partition in the current leader epoch",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateful::<OneCoordinator>(&[EventKind::Replica, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct OneCoordinator {
+struct OneCoordinator {
     loaded: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
     /// Each leader's latest epoch, and its log end offset when that epoch started.
     epoch_starts: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
 }
 
-impl Invariant for OneCoordinator {
-    fn name(&self) -> &'static str {
-        "one_coordinator"
-    }
-
-    fn description(&self) -> &'static str {
-        "60: a coordinator writes only after it has loaded its whole partition in the current leader epoch"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::SIMULATOR
-    }
-
+impl Check for OneCoordinator {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         match observed.event {
@@ -111,7 +96,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_coordinator_writes_without_loading() {
-        let fixture = || Fixture::new(OneCoordinator::default()).cluster();
+        let fixture = || Fixture::new(INVARIANT).cluster();
         let read = || fixture().replica(1, loaded(1, 0));
         assert!(read().groups(0, 1, vec![commit(5, "")]).verdict.is_ok());
         assert!(fixture().groups(0, 1, vec![commit(5, "")]).verdict.is_err());
@@ -124,7 +109,7 @@ mod tests {
     #[test]
     fn check_fails_when_load_stops_below_committed_offset() {
         let written = || {
-            let one = Fixture::new(OneCoordinator::default()).cluster().replica(1, loaded(1, 0));
+            let one = Fixture::new(INVARIANT).cluster().replica(1, loaded(1, 0));
             one.append(1, 0, 1, 1, storage::event::AppendOrigin::Leader).high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3])
         };
         assert!(written().replica(2, loaded(2, 1)).verdict.is_ok());
@@ -135,7 +120,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_load_stops_below_log_end_offset() {
-        let leads = || Fixture::new(OneCoordinator::default()).cluster().lead(2, 2, 5);
+        let leads = || Fixture::new(INVARIANT).cluster().lead(2, 2, 5);
         assert!(leads().replica(2, loaded(2, 5)).verdict.is_ok());
         assert!(leads().replica(2, loaded(2, 4)).verdict.is_err());
     }

@@ -2,21 +2,23 @@
 //! coordinator never assigns a partition before its previous owner has revoked it (violated for consumer groups by
 //! KAFKA-16147; Kafka's `ConsumerCoordinator` for classic groups).
 
-use crate::{
-    event::{
-        ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
-};
+use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use groups::record::Record;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Detects partitions that two members of a group own at the same time.
+pub const INVARIANT: Invariant = Invariant {
+    name: "one_owner",
+    description: "54: within a generation, each partition is consumed by at most one member",
+    reliance: Reliance::Group,
+    ..Invariant::stateful::<OneOwner>(&[EventKind::Replica, EventKind::Member, EventKind::Client])
+};
+
 #[derive(Default)]
-pub struct OneOwner {
+struct OneOwner {
     /// The member behind each reader id.
     members: BTreeMap<u32, GroupMember>,
     owned: BTreeMap<GroupMember, BTreeSet<PartitionName>>,
@@ -28,23 +30,7 @@ pub struct OneOwner {
     joined: BTreeMap<GroupMember, (String, u64)>,
 }
 
-impl Invariant for OneOwner {
-    fn name(&self) -> &'static str {
-        "one_owner"
-    }
-
-    fn description(&self) -> &'static str {
-        "54: within a generation, each partition is consumed by at most one member"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Group
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::MEMBER | EventKinds::CLIENT
-    }
-
+impl Check for OneOwner {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, records, .. }) = observed.event
         {
@@ -175,7 +161,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_partition_has_two_owners_in_one_generation() {
-        let fixture = || Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()]));
+        let fixture = || Fixture::new(INVARIANT).member(assigned(1, 3, vec![orders_name()]));
         assert!(fixture().member(assigned(2, 4, vec![orders_name()])).verdict.is_ok());
         assert!(fixture().member(assigned(2, 3, vec![])).verdict.is_ok());
         assert!(fixture().member(assigned(2, 3, vec![orders_name()])).verdict.is_err());
@@ -183,8 +169,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_partition_is_assigned_before_revocation() {
-        let fixture =
-            || Fixture::new(OneOwner::default()).cluster().groups(0, 1, vec![assignment("a", 3, &[0, 1], &[])]);
+        let fixture = || Fixture::new(INVARIANT).cluster().groups(0, 1, vec![assignment("a", 3, &[0, 1], &[])]);
         let revoking = || fixture().groups(1, 1, vec![assignment("a", 3, &[0], &[1])]);
         assert!(revoking().groups(2, 1, vec![assignment("b", 4, &[1], &[])]).verdict.is_err());
         let revoked = || revoking().groups(2, 1, vec![assignment("a", 4, &[0], &[])]);
@@ -196,7 +181,7 @@ mod tests {
 
     #[test]
     fn check_ignores_assignment_from_stale_coordinator() {
-        let next = Fixture::new(OneOwner::default()).cluster().groups(0, 2, vec![assignment("a", 3, &[0, 1], &[])]);
+        let next = Fixture::new(INVARIANT).cluster().groups(0, 2, vec![assignment("a", 3, &[0, 1], &[])]);
         let next = next.groups(1, 1, vec![assignment("b", 4, &[1], &[])]);
         assert!(next.verdict.is_ok());
         assert!(next.groups(1, 2, vec![assignment("b", 4, &[1], &[])]).verdict.is_err());
@@ -205,7 +190,7 @@ mod tests {
     #[test]
     fn check_fails_when_member_takes_partition_that_another_still_owns() {
         let revocation = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
-        let taken = Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()])).member(assigned(
+        let taken = Fixture::new(INVARIANT).member(assigned(1, 3, vec![orders_name()])).member(assigned(
             2,
             4,
             vec![orders_name()],
@@ -213,7 +198,7 @@ mod tests {
         let revoked = taken.member(MemberEvent { member: member(1), action: revocation });
         assert!(revoked.member(assigned(1, 4, vec![])).verdict.is_err());
         let lost = MemberAction::Revoked { partitions: vec![orders_name()], lost: true };
-        let taken = Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()])).member(assigned(
+        let taken = Fixture::new(INVARIANT).member(assigned(1, 3, vec![orders_name()])).member(assigned(
             2,
             4,
             vec![orders_name()],
@@ -226,8 +211,7 @@ mod tests {
     fn check_allows_only_static_member_to_stay_after_missed_rebalance() {
         let verdict = |instance: Option<&str>, seconds| {
             let record = generation_with_member(4, "", instance);
-            let fixture =
-                Fixture::new(OneOwner::default()).cluster().member(assigned(1, 3, vec![orders_name()])).wait(seconds);
+            let fixture = Fixture::new(INVARIANT).cluster().member(assigned(1, 3, vec![orders_name()])).wait(seconds);
             let taken = fixture.groups(0, 1, vec![record]).member(assigned(2, 4, vec![orders_name()]));
             let action = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
             taken.member(MemberEvent { member: member(1), action }).member(assigned(1, 4, vec![])).verdict
@@ -240,7 +224,7 @@ mod tests {
     #[test]
     fn check_carries_retained_partitions_into_next_generation() {
         let revocation = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
-        let fixture = || Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()]));
+        let fixture = || Fixture::new(INVARIANT).member(assigned(1, 3, vec![orders_name()]));
         let keeps = fixture().member(assigned(1, 4, vec![])).member(assigned(2, 4, vec![orders_name()]));
         assert!(keeps.verdict.is_err());
         let revokes = fixture().member(MemberEvent { member: member(1), action: revocation });
@@ -249,7 +233,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_member_consumes_revoked_partition() {
-        let fixture = || Fixture::new(OneOwner::default()).member(assigned(1, 3, vec![orders_name()]));
+        let fixture = || Fixture::new(INVARIANT).member(assigned(1, 3, vec![orders_name()]));
         assert!(fixture().polled(1, 0, member(1).reader).verdict.is_ok());
         let revocation = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
         let fixture = fixture().member(MemberEvent { member: member(1), action: revocation });

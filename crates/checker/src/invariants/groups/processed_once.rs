@@ -5,14 +5,9 @@
 //! Commits have no sequence numbers. As in Kafka, one that arrives on a closed connection after the member's next commit
 //! moves the offset back, and the records in between may be processed again.
 
-use crate::{
-    event::{
-        ClientEvent, MemberAction, MemberEvent, NamedPartition,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
-};
+use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use groups::record::{CommittedOffset, Record};
 use protocol::ids::{Offset, PartitionIndex};
@@ -25,8 +20,15 @@ use std::{
 type OffsetKey = (String, String, PartitionIndex);
 
 /// Detects records that an at-most-once group processes twice.
+pub const INVARIANT: Invariant = Invariant {
+    name: "processed_once",
+    description: "71: a group that commits before it processes never processes a record twice",
+    reliance: Reliance::Group,
+    ..Invariant::stateful::<ProcessedOnce>(&[EventKind::Replica, EventKind::Client, EventKind::Member])
+};
+
 #[derive(Default)]
-pub struct ProcessedOnce {
+struct ProcessedOnce {
     /// The group of each at-most-once member, by reader id.
     groups: BTreeMap<u32, String>,
     processed: BTreeMap<String, BTreeMap<NamedPartition, BTreeSet<Offset>>>,
@@ -50,23 +52,7 @@ impl ProcessedOnce {
     }
 }
 
-impl Invariant for ProcessedOnce {
-    fn name(&self) -> &'static str {
-        "processed_once"
-    }
-
-    fn description(&self) -> &'static str {
-        "71: a group that commits before it processes never processes a record twice"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Group
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::MEMBER
-    }
-
+impl Check for ProcessedOnce {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Member(MemberEvent { member, action: MemberAction::CommitsFirst }) => {
@@ -112,14 +98,14 @@ mod tests {
     use super::*;
     use crate::invariants::fixture::{Fixture, commit, member, named_partition, tag};
 
-    fn fixture(readers: &[u32]) -> Fixture<ProcessedOnce> {
-        let first = |fixture: Fixture<_>, number: &u32| {
+    fn fixture(readers: &[u32]) -> Fixture {
+        let first = |fixture: Fixture, number: &u32| {
             fixture.member(MemberEvent { member: member(*number), action: MemberAction::CommitsFirst })
         };
-        readers.iter().fold(Fixture::new(ProcessedOnce::default()).cluster(), first)
+        readers.iter().fold(Fixture::new(INVARIANT).cluster(), first)
     }
 
-    fn processes(fixture: Fixture<ProcessedOnce>, number: u32, offset: i64) -> Fixture<ProcessedOnce> {
+    fn processes(fixture: Fixture, number: u32, offset: i64) -> Fixture {
         let (offset, tag, reader) = (Offset(offset), tag(offset as u64), member(number).reader);
         fixture.client(ClientEvent::Polled { from: named_partition(), offset, tag, reader })
     }

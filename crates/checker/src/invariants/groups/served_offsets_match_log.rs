@@ -5,59 +5,42 @@
 //!
 //! Exemption: the coordinator has no offset because its topic was deleted.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::{OffsetsAction, ReplicaEvent};
 use groups::record::{CommittedOffset, Record};
 use protocol::ids::Offset;
 
 /// Detects a coordinator that serves a replaced, aborted or pending offset, or loses a committed one.
-pub struct ServedOffsetsMatchLog;
+pub const INVARIANT: Invariant = Invariant {
+    name: "served_offsets_match_log",
+    description: "57: a group's offset is the last one in the log that is neither aborted nor pending",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for ServedOffsetsMatchLog {
-    fn name(&self) -> &'static str {
-        "served_offsets_match_log"
-    }
-
-    fn description(&self) -> &'static str {
-        "57: a group's offset is the last one in the log that is neither aborted nor pending"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::GroupOffsets {
-            partition: log,
-            action: OffsetsAction::TransactionEnded { offsets, .. } | OffsetsAction::Fetched { offsets, .. },
-            ..
-        }) = observed.event
-        else {
-            return Ok(());
-        };
-        for record in offsets.iter() {
-            let Record::Offset { group, topic, partition, value } = record else { continue };
-            let Some(logged) = ledger.logged_offset(observed.broker, *log, Offset(i64::MAX), record) else { continue };
-            let is_deleted = value.is_none() && logged.committed.is_some_and(|it| ledger.is_of_deleted_topic(it));
-            if value.as_ref() != logged.committed && !is_deleted {
-                return Err(format!(
-                    "broker {} has {} for {topic}-{partition} of {group}, but its log has {}",
-                    observed.broker,
-                    describe(value.as_ref()),
-                    describe(logged.committed)
-                ));
-            }
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::GroupOffsets {
+        partition: log,
+        action: OffsetsAction::TransactionEnded { offsets, .. } | OffsetsAction::Fetched { offsets, .. },
+        ..
+    }) = observed.event
+    else {
+        return Ok(());
+    };
+    for record in offsets.iter() {
+        let Record::Offset { group, topic, partition, value } = record else { continue };
+        let Some(logged) = ledger.logged_offset(observed.broker, *log, Offset(i64::MAX), record) else { continue };
+        let is_deleted = value.is_none() && logged.committed.is_some_and(|it| ledger.is_of_deleted_topic(it));
+        if value.as_ref() != logged.committed && !is_deleted {
+            return Err(format!(
+                "broker {} has {} for {topic}-{partition} of {group}, but its log has {}",
+                observed.broker,
+                describe(value.as_ref()),
+                describe(logged.committed)
+            ));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 fn describe(committed: Option<&CommittedOffset>) -> String {
@@ -70,12 +53,12 @@ mod tests {
     use crate::invariants::fixture::{Fixture, commit};
     use protocol::transaction::TransactionResult::{Abort, Commit};
 
-    fn pending() -> Fixture<ServedOffsetsMatchLog> {
-        let fixture = Fixture::new(ServedOffsetsMatchLog).cluster();
+    fn pending() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         fixture.offsets_log(0, None, commit(5, "")).offsets_log(1, Some(7), commit(6, ""))
     }
 
-    fn serves(fixture: Fixture<ServedOffsetsMatchLog>, offset: i64) -> bool {
+    fn serves(fixture: Fixture, offset: i64) -> bool {
         let action = OffsetsAction::Fetched { require_stable: false, offsets: [commit(offset, "")].into() };
         fixture.offsets_action(action).verdict.is_ok()
     }
@@ -98,7 +81,7 @@ mod tests {
 
     #[test]
     fn ledger_lists_transactional_offset_at_its_commit_marker_unless_replaced() {
-        let commits = |fixture: Fixture<_>| -> Vec<_> {
+        let commits = |fixture: Fixture| -> Vec<_> {
             let tp = crate::invariants::fixture::orders_name();
             fixture.ledger.groups.commits("readers", &tp).map(|(end, it)| (end.0, it.unwrap().offset.0)).collect()
         };

@@ -4,58 +4,41 @@
 //!
 //! A pending offset does not count once a later record with its key has taken effect, or its topic is deleted.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::{OffsetsAction, ReplicaEvent};
 use groups::record::Record;
 use protocol::ids::Offset;
 
 /// Detects a stable offset fetch that succeeds for a partition with a pending offset.
-pub struct StableOffsetsAreDecided;
+pub const INVARIANT: Invariant = Invariant {
+    name: "stable_offsets_are_decided",
+    description: "61: an offset fetch with require_stable returns no offset that an open transaction can still change",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for StableOffsetsAreDecided {
-    fn name(&self) -> &'static str {
-        "stable_offsets_are_decided"
-    }
-
-    fn description(&self) -> &'static str {
-        "61: an offset fetch with require_stable returns no offset that an open transaction can still change"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::GroupOffsets {
-            partition: log,
-            action: OffsetsAction::Fetched { require_stable: true, offsets },
-            ..
-        }) = observed.event
-        else {
-            return Ok(());
-        };
-        for record in offsets.iter() {
-            if let Record::Offset { group, topic, partition, .. } = record
-                && let Some(logged) = ledger.logged_offset(observed.broker, *log, Offset(i64::MAX), record)
-                && let Some(producer) = logged.pending
-            {
-                return Err(format!(
-                    "broker {} returns {topic}-{partition} of {group} as stable, but producer {producer} has a pending \
-                     offset for it",
-                    observed.broker
-                ));
-            }
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::GroupOffsets {
+        partition: log,
+        action: OffsetsAction::Fetched { require_stable: true, offsets },
+        ..
+    }) = observed.event
+    else {
+        return Ok(());
+    };
+    for record in offsets.iter() {
+        if let Record::Offset { group, topic, partition, .. } = record
+            && let Some(logged) = ledger.logged_offset(observed.broker, *log, Offset(i64::MAX), record)
+            && let Some(producer) = logged.pending
+        {
+            return Err(format!(
+                "broker {} returns {topic}-{partition} of {group} as stable, but producer {producer} has a pending \
+                 offset for it",
+                observed.broker
+            ));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -66,8 +49,8 @@ mod tests {
 
     #[test]
     fn check_fails_when_stable_fetch_ignores_pending_offset() {
-        let pending = || Fixture::new(StableOffsetsAreDecided).cluster().offsets_log(0, Some(7), commit(6, ""));
-        let passes = |fixture: Fixture<StableOffsetsAreDecided>, require_stable| {
+        let pending = || Fixture::new(INVARIANT).cluster().offsets_log(0, Some(7), commit(6, ""));
+        let passes = |fixture: Fixture, require_stable| {
             let action = OffsetsAction::Fetched { require_stable, offsets: [commit(5, "")].into() };
             fixture.offsets_action(action).verdict.is_ok()
         };

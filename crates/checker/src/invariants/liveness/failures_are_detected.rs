@@ -5,18 +5,21 @@
 //! Both need the quorum and the second needs the leader, so a deadline starts again when one of them is disturbed.
 
 use super::{Schedule, overdue};
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
 /// Detects failed brokers and followers that the cluster keeps waiting for.
+pub const INVARIANT: Invariant = Invariant {
+    name: "failures_are_detected",
+    description: "143: a silent broker is fenced within its session timeout, and a stalled follower leaves the ISR in \
+                  time",
+    ..Invariant::stateful::<FailuresAreDetected>(&[EventKind::Fetch, EventKind::Exchange])
+};
+
 #[derive(Default)]
-pub struct FailuresAreDetected {
+struct FailuresAreDetected {
     schedule: Schedule,
     /// The session timeout and the replica lag time, in nanoseconds.
     timeouts: Option<(u64, u64)>,
@@ -44,19 +47,7 @@ impl FailuresAreDetected {
     }
 }
 
-impl Invariant for FailuresAreDetected {
-    fn name(&self) -> &'static str {
-        "failures_are_detected"
-    }
-
-    fn description(&self) -> &'static str {
-        "143: a silent broker is fenced within its session timeout, and a stalled follower leaves the ISR in time"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::FETCHES | EventKinds::EXCHANGE
-    }
-
+impl Check for FailuresAreDetected {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if let AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. }) =
             observed.event
@@ -91,8 +82,8 @@ mod tests {
     use storage::event::AppendOrigin;
 
     /// Follower 3 fetches once, and leader 1, which is also the active controller, then appends a record.
-    fn stalled() -> Fixture<FailuresAreDetected> {
-        let fixture = Fixture::new(FailuresAreDetected::default()).cluster().lead(1, 0, 0);
+    fn stalled() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0);
         let fixture = fixture.observe(2, AnyEvent::Controller(&ControllerEvent::Voting));
         let fixture = fixture.observe(1, AnyEvent::Controller(&ControllerEvent::Activated { term: 1 }));
         let fetched = ReplicaEvent::FollowerFetched {
@@ -105,7 +96,7 @@ mod tests {
         after(fixture.replica(1, fetched).append(1, 0, 0, 0, AppendOrigin::Leader), 1)
     }
 
-    fn after(fixture: Fixture<FailuresAreDetected>, seconds: u64) -> Fixture<FailuresAreDetected> {
+    fn after(fixture: Fixture, seconds: u64) -> Fixture {
         fixture.wait(seconds).exchange(1, fetch(orders().topic_id))
     }
 
@@ -118,7 +109,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_dead_broker_stays_unfenced_while_quorum_decides() {
-        let crash = |fixture: Fixture<_>, broker| fixture.inject(ClusterEvent::Crashed { broker, power: true });
+        let crash = |fixture: Fixture, broker| fixture.inject(ClusterEvent::Crashed { broker, power: true });
         let dead = || crash(stalled().record(in_sync(&[1, 2])), 3);
         assert!(after(dead(), 60).verdict.is_err());
         assert_eq!(after(crash(dead(), 2), 60).verdict, Ok(()));

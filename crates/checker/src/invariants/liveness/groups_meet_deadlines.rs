@@ -6,22 +6,23 @@
 //! - It answers a JoinGroup or a SyncGroup within the rebalance timeout, whatever the other members do.
 
 use super::{Schedule, overdue};
-use crate::{
-    event::{
-        Exchange,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::{Exemption, GroupSessions, Ledger, MemberSession, NEVER},
-};
+use crate::event::Exchange;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::ledger::{Exemption, GroupSessions, MemberSession, NEVER};
 use client::connection::RequestStage;
 use groups::{ids::MemberId, record::CurrentAssignmentValue};
 use protocol::{api, ids::BrokerId};
 use std::collections::BTreeMap;
 
 /// Detects members and rebalances that outlast their timeouts.
+pub const INVARIANT: Invariant = Invariant {
+    name: "groups_meet_deadlines",
+    description: "145: a silent member is removed within its session timeout, and a rebalance ends within its timeout",
+    ..Invariant::stateful::<GroupsMeetDeadlines>(&[EventKind::Exchange])
+};
+
 #[derive(Default)]
-pub struct GroupsMeetDeadlines {
+struct GroupsMeetDeadlines {
     schedule: Schedule,
     /// The committed assignment of each member of a consumer group, and when a check first saw it.
     assignments: BTreeMap<(String, MemberId), (CurrentAssignmentValue, u64)>,
@@ -124,19 +125,7 @@ fn check_classic_group(ledger: &Ledger, exchange: &Exchange) -> Result<(), Strin
     Ok(())
 }
 
-impl Invariant for GroupsMeetDeadlines {
-    fn name(&self) -> &'static str {
-        "groups_meet_deadlines"
-    }
-
-    fn description(&self) -> &'static str {
-        "145: a silent member is removed within its session timeout, and a rebalance ends within its timeout"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::EXCHANGE
-    }
-
+impl Check for GroupsMeetDeadlines {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
         if exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]) {
@@ -155,7 +144,7 @@ mod tests {
     use protocol::topic_name::OFFSETS_TOPIC;
 
     fn verdict(revoking: &[i32], seconds: u64) -> Result<(), String> {
-        let fixture = Fixture::new(GroupsMeetDeadlines::default()).coordinator(OFFSETS_TOPIC);
+        let fixture = Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC);
         let fixture = fixture.groups(0, 0, vec![assignment("a", 1, &[], revoking)]);
         let fixture = fixture.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).exchange(1, consumer_join(1));
         fixture.wait(seconds).exchange(1, fetch(orders().topic_id)).verdict

@@ -3,20 +3,20 @@
 //! fault on that broker, and the quorum can decide.
 
 use super::{Schedule, overdue};
-use crate::{
-    event::{
-        ClusterEvent, Impairment,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::Ledger,
-};
+use crate::event::{ClusterEvent, Impairment};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use protocol::ids::BrokerId;
 use std::collections::BTreeMap;
 
 /// Detects brokers that stay in service with a hung log directory.
+pub const INVARIANT: Invariant = Invariant {
+    name: "hung_directories_fail",
+    description: "146: a log directory that hangs fails within its timeout",
+    ..Invariant::stateful::<HungDirectoriesFail>(&[EventKind::Simulator, EventKind::Fetch, EventKind::Exchange])
+};
+
 #[derive(Default)]
-pub struct HungDirectoriesFail {
+struct HungDirectoriesFail {
     schedule: Schedule,
     /// The active faults, by id.
     faults: BTreeMap<u32, ActiveFault>,
@@ -48,19 +48,7 @@ impl HungDirectoriesFail {
     }
 }
 
-impl Invariant for HungDirectoriesFail {
-    fn name(&self) -> &'static str {
-        "hung_directories_fail"
-    }
-
-    fn description(&self) -> &'static str {
-        "146: a log directory that hangs fails within its timeout"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::SIMULATOR | EventKinds::FETCHES | EventKinds::EXCHANGE
-    }
-
+impl Check for HungDirectoriesFail {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind, impairs, .. }) => {
@@ -101,7 +89,7 @@ mod tests {
                 directories.extend((1..=count).map(|id| DirectoryId(uuid::Uuid::from_u128(id << 64))));
             }
             let (kind, impairs) = ("directory-hang", Impairment::Nodes(vec![3]));
-            let fixture = Fixture::new(HungDirectoriesFail::default()).cluster().record(registration);
+            let fixture = Fixture::new(INVARIANT).cluster().record(registration);
             let fixture = fixture.observe(2, AnyEvent::Controller(&ControllerEvent::Voting));
             let fixture = fixture.observe(1, AnyEvent::Controller(&ControllerEvent::Activated { term: 1 }));
             let fixture = fixture.inject(ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs });

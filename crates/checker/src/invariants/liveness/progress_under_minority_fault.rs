@@ -28,14 +28,8 @@
 //!   real network cannot delay one API on every new connection, and the leader reconnects when a request times out; a
 //!   leader that loses all requests is fenced.
 
-use crate::{
-    event::{
-        ClientEvent, ClusterEvent, Impairment, RecordTag,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::Ledger,
-};
+use crate::event::{ClientEvent, ClusterEvent, Impairment, RecordTag};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use metadata::{
     image::PartitionImage,
@@ -72,8 +66,20 @@ const UNREACHABLE: [&str; 2] = ["isolate", "pause"];
 type Flow = (TopicPartition, u32);
 
 /// Detects produce stalls that the active faults do not explain.
+pub const INVARIANT: Invariant = Invariant {
+    name: "progress_under_minority_fault",
+    description: "75: a partition keeps acknowledging acks=all writes while it can tolerate the impaired nodes",
+    precheck_kinds: &[EventKind::Replica, EventKind::Client, EventKind::Simulator],
+    ..Invariant::stateful::<ProgressUnderMinorityFault>(&[
+        EventKind::Replica,
+        EventKind::Controller,
+        EventKind::Client,
+        EventKind::Simulator,
+    ])
+};
+
 #[derive(Default)]
-pub struct ProgressUnderMinorityFault {
+struct ProgressUnderMinorityFault {
     faults: BTreeMap<u32, (&'static str, Impairment)>,
     /// The nodes that have emitted a controller event.
     controllers: BTreeSet<BrokerId>,
@@ -322,23 +328,7 @@ fn is_throttled(ledger: &Ledger) -> bool {
     configs.any(|name| name.ends_with("replication.throttled.rate"))
 }
 
-impl Invariant for ProgressUnderMinorityFault {
-    fn name(&self) -> &'static str {
-        "progress_under_minority_fault"
-    }
-
-    fn description(&self) -> &'static str {
-        "75: a partition keeps acknowledging acks=all writes while it can tolerate the impaired nodes"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::CLIENT | EventKinds::SIMULATOR
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::SIMULATOR
-    }
-
+impl Check for ProgressUnderMinorityFault {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let changes = matches!(
             observed.event,
@@ -401,8 +391,8 @@ mod tests {
     use protocol::ids::{LeaderEpoch, Offset, PartitionEpoch, TopicId};
 
     /// One producer has sent a record to a partition with three replicas and `min.insync.replicas=2`.
-    fn fixture() -> Fixture<ProgressUnderMinorityFault> {
-        let fixture = Fixture::new(ProgressUnderMinorityFault::default()).cluster();
+    fn fixture() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).invoked(1)
     }
 
@@ -454,7 +444,7 @@ mod tests {
 
     #[test]
     fn check_allows_stall_with_triangle_of_faulty_links_but_not_with_one() {
-        let link = |fixture: Fixture<_>, id, one, other| fixture.inject(fault(id, Impairment::Link(one, other)));
+        let link = |fixture: Fixture, id, one, other| fixture.inject(fault(id, Impairment::Link(one, other)));
         let one = || link(fixture(), 1, 1, 2);
         assert!(one().wait(11).acknowledged(1, 0).verdict.is_err());
         assert!(link(one(), 2, 3, 2).wait(11).acknowledged(1, 0).verdict.is_err());
@@ -465,7 +455,7 @@ mod tests {
     /// Sends further records, each acknowledged after a few seconds, while the first record is pending.
     fn meanwhile(to: TopicPartition, writer: u32) -> Result<(), String> {
         let to = crate::event::NamedPartition { topic_id: to.topic_id, partition: to.partition, ..named_partition() };
-        let sends = |fixture: Fixture<_>, operation| {
+        let sends = |fixture: Fixture, operation| {
             let tag = RecordTag { writer, operation };
             let fixture =
                 fixture.client(ClientEvent::SendInvoked { to: to.clone(), tag, safe: true, keyed: None }).wait(4);
@@ -486,7 +476,7 @@ mod tests {
     #[test]
     fn check_exempts_out_of_sync_replica_only_during_catch_up() {
         let verdict = |seconds| {
-            let fixture = Fixture::new(ProgressUnderMinorityFault::default()).cluster();
+            let fixture = Fixture::new(INVARIANT).cluster();
             let fixture =
                 fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).record(in_sync(&[1, 2])).wait(seconds);
             fixture.invoked(1).inject(fault(1, nodes(&[2]))).wait(11).acknowledged(1, 0).verdict
@@ -506,9 +496,8 @@ mod tests {
     #[test]
     fn check_allows_stall_when_leader_is_in_crash_loop() {
         let killed_every = |seconds| {
-            let kill = |fixture: Fixture<_>, _| {
-                fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).wait(seconds)
-            };
+            let kill =
+                |fixture: Fixture, _| fixture.inject(ClusterEvent::Crashed { broker: 1, power: false }).wait(seconds);
             (0..=12 / seconds).fold(fixture(), kill).acknowledged(1, 0).verdict
         };
         assert!(killed_every(1).is_ok());
@@ -552,7 +541,7 @@ mod tests {
     #[test]
     fn check_allows_stall_when_stale_leader_is_partitioned() {
         let cut =
-            |fixture: Fixture<_>| fixture.inject(fault(1, Impairment::Link(2, 1))).wait(11).acknowledged(1, 0).verdict;
+            |fixture: Fixture| fixture.inject(fault(1, Impairment::Link(2, 1))).wait(11).acknowledged(1, 0).verdict;
         assert!(cut(fixture().lead(2, 0, 0)).is_ok());
         assert!(cut(fixture()).is_err());
     }
@@ -569,11 +558,11 @@ mod tests {
 
     /// Sends `count` records in a row, each of which fails after one second.
     fn failed_sends(count: u64, pause: u64) -> Result<(), String> {
-        let fails = |fixture: Fixture<_>, operation| {
+        let fails = |fixture: Fixture, operation| {
             let unknown = ClientEvent::SendUnknown { to: named_partition(), tag: tag(operation) };
             fixture.invoked(operation).wait(1).client(unknown).wait(pause)
         };
-        let fixture = Fixture::new(ProgressUnderMinorityFault::default()).cluster();
+        let fixture = Fixture::new(INVARIANT).cluster();
         let fixture = fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).inject(fault(1, nodes(&[2])));
         (0..count).fold(fixture, fails).verdict
     }
@@ -589,7 +578,7 @@ mod tests {
     fn check_requires_progress_when_producer_has_no_topic_id_yet() {
         let to = NamedPartition { topic_id: TopicId::ZERO, ..named_partition() };
         let invoked = ClientEvent::SendInvoked { to, tag: tag(1), safe: true, keyed: None };
-        let fixture = Fixture::new(ProgressUnderMinorityFault::default()).cluster();
+        let fixture = Fixture::new(INVARIANT).cluster();
         let fixture = fixture.high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]).client(invoked);
         assert!(fixture.inject(fault(1, nodes(&[2]))).wait(11).acknowledged(1, 0).verdict.is_err());
     }

@@ -6,11 +6,8 @@
 //!   are. A new coordinator writes the markers again.
 
 use super::{Schedule, overdue};
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::Invariant,
-    ledger::{Exemption, Ledger, NEVER},
-};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::ledger::{Exemption, NEVER};
 use metadata::image::Image;
 use protocol::ids::{BrokerId, CoordinatorEpoch, TopicPartition};
 use std::collections::BTreeMap;
@@ -27,8 +24,14 @@ struct Phase {
 }
 
 /// Detects transactions that stay in a state for longer than the parties that they need can explain.
+pub const INVARIANT: Invariant = Invariant {
+    name: "transactions_meet_deadlines",
+    description: "144: an abandoned transaction is aborted within its timeout, and a decided one is complete soon",
+    ..Invariant::stateful::<TransactionsMeetDeadlines>(&[EventKind::Replica, EventKind::Exchange])
+};
+
 #[derive(Default)]
-pub struct TransactionsMeetDeadlines {
+struct TransactionsMeetDeadlines {
     schedule: Schedule,
     phases: BTreeMap<TransactionalId, Phase>,
 }
@@ -93,19 +96,7 @@ impl TransactionsMeetDeadlines {
     }
 }
 
-impl Invariant for TransactionsMeetDeadlines {
-    fn name(&self) -> &'static str {
-        "transactions_meet_deadlines"
-    }
-
-    fn description(&self) -> &'static str {
-        "144: an abandoned transaction is aborted within its timeout, and a decided one is complete soon"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::EXCHANGE
-    }
-
+impl Check for TransactionsMeetDeadlines {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         for change in &ledger.transactions.newly_committed {
             let [before, after] =
@@ -139,7 +130,7 @@ mod tests {
     #[test]
     fn check_fails_when_transaction_outlasts_timeout_with_undisturbed_coordinator() {
         let verdict = |down, seconds| {
-            let fixture = Fixture::new(TransactionsMeetDeadlines::default()).coordinator(TRANSACTION_STATE_TOPIC);
+            let fixture = Fixture::new(INVARIANT).coordinator(TRANSACTION_STATE_TOPIC);
             let fixture = fixture.stored(TransactionState::Ongoing, producer(1, 0));
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: down, power: false });
             fixture.wait(seconds).exchange(1, fetch(orders().topic_id)).verdict
@@ -151,7 +142,7 @@ mod tests {
 
     #[test]
     fn marker_of_earlier_coordinator_does_not_count() {
-        let ledger = Fixture::new(TransactionsMeetDeadlines::default()).coordinator(TRANSACTION_STATE_TOPIC).ledger;
+        let ledger = Fixture::new(INVARIANT).coordinator(TRANSACTION_STATE_TOPIC).ledger;
         let marked_at = |epoch| {
             let phase = Phase { began_at: 0, markers: [(orders(), (7, CoordinatorEpoch(epoch)))].into() };
             phase.marked_at(&ledger, STATE_PARTITION, orders())
@@ -161,7 +152,7 @@ mod tests {
 
     #[test]
     fn deadline_ends_when_uncommitted_records_lead_back_to_committed_state() {
-        let fixture = Fixture::new(TransactionsMeetDeadlines::default()).coordinator(TRANSACTION_STATE_TOPIC);
+        let fixture = Fixture::new(INVARIANT).coordinator(TRANSACTION_STATE_TOPIC);
         let fixture = fixture.stored(TransactionState::Ongoing, producer(1, 0)).wait(1);
         let state = |state| Some(transaction(state, producer(1, 0)));
         let fixture = fixture.written(1, "payments", state(TransactionState::CompleteAbort));

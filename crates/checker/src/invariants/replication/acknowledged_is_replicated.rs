@@ -2,96 +2,78 @@
 //! below its high watermark in the epoch of the append, and on at least `min.insync.replicas` replicas (Redpanda
 //! #3003).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Ledger, Replica},
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Replica;
 use broker_event::ReplicaEvent;
 use protocol::ids::BrokerId;
 use std::collections::BTreeSet;
 
 /// Detects produce acknowledgements that are sent before the batch is replicated.
-pub struct AcknowledgedIsReplicated;
+pub const INVARIANT: Invariant = Invariant {
+    name: "acknowledged_is_replicated",
+    description: "20: a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas \
+                  replicas",
+    reliance: Reliance::ReplicaBatches,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for AcknowledgedIsReplicated {
-    fn name(&self) -> &'static str {
-        "acknowledged_is_replicated"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::Acknowledged {
+        partition,
+        leader_epoch,
+        base_offset,
+        last_offset,
+        acks,
+        high_watermark,
+        duplicate,
+    }) = observed.event
+    else {
+        return Ok(());
+    };
+    let leader = observed.broker;
+    let violation =
+        |reason: String| Err(format!("{partition}: leader {leader} acknowledged offset {base_offset}, {reason}"));
+    let Some(replica) = ledger.replica(leader, *partition) else { return violation("but has no log".into()) };
+    // A group coordinator waits for its last record, which may be anywhere in a batch.
+    let batch = replica.log.containing(*base_offset);
+    // Producer state outlives retention: a leader detects the retry of a batch that was deleted before it
+    // replicated the log.
+    let is_deleted = ledger.deleted.get(partition).is_some_and(|deleted| deleted > last_offset);
+    if batch.is_none() && !(*duplicate && is_deleted && replica.log_start_offset > *last_offset) {
+        return violation("which is not in its log".into());
     }
-
-    fn description(&self) -> &'static str {
-        "20: a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas replicas"
+    if *acks != -1 {
+        return Ok(());
     }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaBatches
+    if high_watermark <= last_offset {
+        return violation(format!("but its high watermark is {high_watermark}"));
     }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
+    if replica.leading != Some(*leader_epoch) {
+        return violation(format!("appended in leader epoch {leader_epoch}, but now leads in {:?}", replica.leading));
     }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::Acknowledged {
-            partition,
-            leader_epoch,
-            base_offset,
-            last_offset,
-            acks,
-            high_watermark,
-            duplicate,
-        }) = observed.event
-        else {
-            return Ok(());
-        };
-        let leader = observed.broker;
-        let violation =
-            |reason: String| Err(format!("{partition}: leader {leader} acknowledged offset {base_offset}, {reason}"));
-        let Some(replica) = ledger.replica(leader, *partition) else { return violation("but has no log".into()) };
-        // A group coordinator waits for its last record, which may be anywhere in a batch.
-        let batch = replica.log.containing(*base_offset);
-        // Producer state outlives retention: a leader detects the retry of a batch that was deleted before it
-        // replicated the log.
-        let is_deleted = ledger.deleted.get(partition).is_some_and(|deleted| deleted > last_offset);
-        if batch.is_none() && !(*duplicate && is_deleted && replica.log_start_offset > *last_offset) {
-            return violation("which is not in its log".into());
-        }
-        if *acks != -1 {
-            return Ok(());
-        }
-        if high_watermark <= last_offset {
-            return violation(format!("but its high watermark is {high_watermark}"));
-        }
-        if replica.leading != Some(*leader_epoch) {
-            return violation(format!(
-                "appended in leader epoch {leader_epoch}, but now leads in {:?}",
-                replica.leading
-            ));
-        }
-        // Brokers that have applied the topic's deletion no longer have a copy.
-        if ledger.is_topic_deleted(*partition) {
-            return Ok(());
-        }
-        // A retry may be acknowledged much later. Replicas added since then do not have a batch that was deleted in the
-        // meantime.
-        let Some(batch) = batch.filter(|_| !is_deleted) else { return Ok(()) };
-        // A replica still counts if it lost the batch after the leader counted it, which is within the fault budget: in
-        // a power loss, or because recovery truncated its log at a corrupt batch.
-        let holds = |(id, other): &(&BrokerId, &Replica)| {
-            (other.lost_data && *last_offset < other.lost_below)
-                || ledger.lost_to_corruption(**id, *partition, *last_offset)
-                || other.log.containing(*base_offset).is_some_and(|held| held.crc == batch.crc)
-        };
-        let replicas = ledger.nodes.iter().filter_map(|(id, node)| Some((id, node.replicas.get(partition)?)));
-        // A leader that has not seen a reassignment yet still counts the in-sync replicas that it has removed.
-        let removed = replica.isr.iter().filter_map(|id| Some((id, ledger.unassigned_replica(*id, *partition)?)));
-        let holders = replicas.chain(removed).filter(holds).map(|(id, _)| id).collect::<BTreeSet<_>>().len();
-        let needed = ledger.min_isr.get(partition).copied().unwrap_or(1).max(ledger.min_isr_lower_bound(*partition));
-        if holders < needed {
-            return violation(format!("which is on {holders} replicas, but {needed} are required"));
-        }
-        Ok(())
+    // Brokers that have applied the topic's deletion no longer have a copy.
+    if ledger.is_topic_deleted(*partition) {
+        return Ok(());
     }
+    // A retry may be acknowledged much later. Replicas added since then do not have a batch that was deleted in the
+    // meantime.
+    let Some(batch) = batch.filter(|_| !is_deleted) else { return Ok(()) };
+    // A replica still counts if it lost the batch after the leader counted it, which is within the fault budget: in
+    // a power loss, or because recovery truncated its log at a corrupt batch.
+    let holds = |(id, other): &(&BrokerId, &Replica)| {
+        (other.lost_data && *last_offset < other.lost_below)
+            || ledger.lost_to_corruption(**id, *partition, *last_offset)
+            || other.log.containing(*base_offset).is_some_and(|held| held.crc == batch.crc)
+    };
+    let replicas = ledger.nodes.iter().filter_map(|(id, node)| Some((id, node.replicas.get(partition)?)));
+    // A leader that has not seen a reassignment yet still counts the in-sync replicas that it has removed.
+    let removed = replica.isr.iter().filter_map(|id| Some((id, ledger.unassigned_replica(*id, *partition)?)));
+    let holders = replicas.chain(removed).filter(holds).map(|(id, _)| id).collect::<BTreeSet<_>>().len();
+    let needed = ledger.min_isr.get(partition).copied().unwrap_or(1).max(ledger.min_isr_lower_bound(*partition));
+    if holders < needed {
+        return violation(format!("which is on {holders} replicas, but {needed} are required"));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -117,9 +99,8 @@ mod tests {
         }
     }
 
-    fn fixture() -> Fixture<AcknowledgedIsReplicated> {
-        let fixture =
-            Fixture::new(AcknowledgedIsReplicated).cluster().lead(1, 0, 0).append(1, 0, 0, 9, AppendOrigin::Leader);
+    fn fixture() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0).append(1, 0, 0, 9, AppendOrigin::Leader);
         fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2], &[1, 2])
     }
 

@@ -5,14 +5,9 @@
 //! Removals that users requested are exempt: retention, deletion, compaction, and a manual unclean leader election,
 //! which discards the records that the elected replica is missing.
 
-use crate::{
-    event::{
-        ClusterEvent, DiskChange,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, Exemption, Ledger},
-};
+use crate::event::{ClusterEvent, DiskChange};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::{Batch, Exemption};
 use broker_event::ReplicaEvent;
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -35,8 +30,16 @@ enum Loss {
 }
 
 /// Detects truncations, recoveries and log deletions that destroy a surviving copy of a committed record.
+pub const INVARIANT: Invariant = Invariant {
+    name: "committed_copies_survive",
+    description: "78: no surviving copy of a committed record is destroyed",
+    reliance: Reliance::Nothing,
+    precheck_kinds: &[EventKind::Log, EventKind::Simulator],
+    ..Invariant::stateful::<CommittedCopiesSurvive>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct CommittedCopiesSurvive {
+struct CommittedCopiesSurvive {
     /// The leader that each follower replicates from.
     leaders: BTreeMap<(BrokerId, TopicPartition), BrokerId>,
     losses: BTreeMap<(BrokerId, TopicPartition), Loss>,
@@ -197,27 +200,7 @@ impl CommittedCopiesSurvive {
     }
 }
 
-impl Invariant for CommittedCopiesSurvive {
-    fn name(&self) -> &'static str {
-        "committed_copies_survive"
-    }
-
-    fn description(&self) -> &'static str {
-        "78: no surviving copy of a committed record is destroyed"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::SIMULATOR
-    }
-
+impl Check for CommittedCopiesSurvive {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         match observed.event {
@@ -316,14 +299,14 @@ mod tests {
     use storage::event::AppendOrigin;
 
     /// Brokers 1 and 3 have two committed records, and broker 2 has none.
-    fn fixture() -> Fixture<CommittedCopiesSurvive> {
-        let fixture = Fixture::new(CommittedCopiesSurvive::default()).cluster();
+    fn fixture() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         let fixture = fixture.append(1, 0, 0, 7, AppendOrigin::Leader).append(1, 1, 0, 8, AppendOrigin::Leader);
         let fixture = fixture.append(3, 0, 0, 7, AppendOrigin::Follower).append(3, 1, 0, 8, AppendOrigin::Follower);
         fixture.high_watermark(1, 0, 2, &[1, 3], &[1, 3])
     }
 
-    fn follows(fixture: Fixture<CommittedCopiesSurvive>, broker: i32, leader: i32) -> Fixture<CommittedCopiesSurvive> {
+    fn follows(fixture: Fixture, broker: i32, leader: i32) -> Fixture {
         let event = ReplicaEvent::BecameFollower {
             partition: orders(),
             leader_epoch: LeaderEpoch(1),

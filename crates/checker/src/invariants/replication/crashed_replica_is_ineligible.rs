@@ -2,14 +2,8 @@
 //! nor in its ISR or ELR, until the leader has counted a fetch from the new incarnation at or above both the high
 //! watermark and the leader epoch start offset. A declared unclean election is the exception (KIP-903, KIP-966).
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, Offset, TopicPartition};
@@ -17,8 +11,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// Tracks the replicas that must catch up after a crash, and checks that the controller excludes them.
+pub const INVARIANT: Invariant = Invariant {
+    name: "crashed_replica_is_ineligible",
+    description: "21: a broker that restarts after a crash cannot be elected until it has caught up",
+    reliance: Reliance::Nothing,
+    holds_after_quorum_restore: false,
+    precheck_kinds: &EventKind::ALL,
+    ..Invariant::stateful::<CrashedReplicaIsIneligible>(&[
+        EventKind::Log,
+        EventKind::Replica,
+        EventKind::Fetch,
+        EventKind::Controller,
+        EventKind::Simulator,
+    ])
+};
+
 #[derive(Default)]
-pub struct CrashedReplicaIsIneligible {
+struct CrashedReplicaIsIneligible {
     /// The brokers that crashed and have not registered again.
     crashed: BTreeSet<BrokerId>,
     /// The brokers whose current incarnation has opened a log.
@@ -66,31 +75,7 @@ impl CrashedReplicaIsIneligible {
     }
 }
 
-impl Invariant for CrashedReplicaIsIneligible {
-    fn name(&self) -> &'static str {
-        "crashed_replica_is_ineligible"
-    }
-
-    fn description(&self) -> &'static str {
-        "21: a broker that restarts after a crash cannot be elected until it has caught up"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn holds_after_quorum_restore(&self) -> bool {
-        false
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA | EventKinds::FETCHES | EventKinds::CONTROLLER | EventKinds::SIMULATOR
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::ALL
-    }
-
+impl Check for CrashedReplicaIsIneligible {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if self.changed_at.is_none_or(|at| at == observed.at) {
             return Ok(());
@@ -195,14 +180,14 @@ mod tests {
     }
 
     /// Returns a cluster in which broker 3 has opened its log.
-    fn cluster() -> Fixture<CrashedReplicaIsIneligible> {
-        Fixture::new(CrashedReplicaIsIneligible::default()).cluster().log(3, opened())
+    fn cluster() -> Fixture {
+        Fixture::new(INVARIANT).cluster().log(3, opened())
     }
 
     #[test]
     fn crash_is_not_unclean_when_incarnation_opened_no_log() {
         let crashed = |opens: bool| {
-            let fixture = if opens { cluster() } else { Fixture::new(CrashedReplicaIsIneligible::default()).cluster() };
+            let fixture = if opens { cluster() } else { Fixture::new(INVARIANT).cluster() };
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 3, power: false }).record(reregister(3, 99));
             fixture.record(Record::NoOp).verdict
         };

@@ -5,14 +5,8 @@
 //! must respond as soon as it resumes. No other fault exempts it, because a timeout needs neither a disk nor another
 //! node.
 
-use crate::{
-    event::{
-        ClusterEvent, Impairment,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::{ClusterEvent, Impairment};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +21,16 @@ const SLOWEST_CLOCK: u64 = 19;
 type Wait = (u64, BrokerId, TopicPartition, Offset, u64);
 
 /// Tracks delayed produce requests and checks their deadlines.
+pub const INVARIANT: Invariant = Invariant {
+    name: "delayed_produces_complete",
+    description: "73: a produce request that waits for the ISR gets a response by its timeout",
+    reliance: Reliance::Nothing,
+    precheck_kinds: &EventKind::ALL,
+    ..Invariant::stateful::<DelayedProducesComplete>(&[EventKind::Replica, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct DelayedProducesComplete {
+struct DelayedProducesComplete {
     waiting: BTreeSet<Wait>,
     serial: u64,
     /// The paused nodes, by fault id.
@@ -55,27 +57,7 @@ impl DelayedProducesComplete {
     }
 }
 
-impl Invariant for DelayedProducesComplete {
-    fn name(&self) -> &'static str {
-        "delayed_produces_complete"
-    }
-
-    fn description(&self) -> &'static str {
-        "73: a produce request that waits for the ISR gets a response by its timeout"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::SIMULATOR
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::ALL
-    }
-
+impl Check for DelayedProducesComplete {
     fn precheck(&mut self, _ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let mut overdue = self.waiting.iter().take_while(|(due, ..)| observed.at > *due);
         match overdue.find(|(_, broker, ..)| !self.is_paused(*broker)) {
@@ -128,7 +110,7 @@ mod tests {
     fn check_fails_when_delayed_produce_outlives_its_timeout() {
         let waits = || ReplicaEvent::ProduceDelayed { partition: orders(), required: Offset(4), within_ms: 3_000 };
         let waited = || ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) };
-        let fixture = || Fixture::new(DelayedProducesComplete::default()).replica(1, waits());
+        let fixture = || Fixture::new(INVARIANT).replica(1, waits());
         assert!(fixture().wait(3).replica(1, waited()).wait(9).inject(ClusterEvent::Healed).verdict.is_ok());
         assert!(fixture().wait(9).replica(1, waited()).verdict.is_err());
         assert!(
@@ -146,8 +128,7 @@ mod tests {
             |kind| ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![1]) };
         let with_fault = |kind, seconds| {
             let waits = ReplicaEvent::ProduceDelayed { partition: orders(), required: Offset(4), within_ms: 3_000 };
-            let fixture =
-                Fixture::new(DelayedProducesComplete::default()).replica(1, waits).inject(began(kind)).wait(9);
+            let fixture = Fixture::new(INVARIANT).replica(1, waits).inject(began(kind)).wait(9);
             let fixture = fixture.inject(ClusterEvent::FaultEnded { id: 1, kind }).wait(seconds);
             fixture.replica(1, ReplicaEvent::ProduceDelayEnded { partition: orders(), required: Offset(4) }).verdict
         };

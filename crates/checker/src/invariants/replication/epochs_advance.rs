@@ -2,22 +2,23 @@
 //! incarnation. The partition epoch increases by one with each change, the leader epoch increases with each new leader,
 //! and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
 
 /// Checks leader epochs and partition epochs in metadata records and in replica state changes.
+pub const INVARIANT: Invariant = Invariant {
+    name: "epochs_advance",
+    description: "6: the partition epoch increases by one with each change, and the leader epoch with each new leader",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<EpochsAdvance>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct EpochsAdvance {
+struct EpochsAdvance {
     on_replica: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
     leaders: BTreeMap<(TopicPartition, LeaderEpoch), BrokerId>,
 }
@@ -63,23 +64,7 @@ impl EpochsAdvance {
     }
 }
 
-impl Invariant for EpochsAdvance {
-    fn name(&self) -> &'static str {
-        "epochs_advance"
-    }
-
-    fn description(&self) -> &'static str {
-        "6: the partition epoch increases by one with each change, and the leader epoch with each new leader"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::SIMULATOR
-    }
-
+impl Check for EpochsAdvance {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
@@ -111,13 +96,13 @@ mod tests {
 
     #[test]
     fn check_fails_when_leader_epoch_decreases() {
-        let fixture = || Fixture::new(EpochsAdvance::default()).cluster().lead(1, 3, 0);
+        let fixture = || Fixture::new(INVARIANT).cluster().lead(1, 3, 0);
         assert!(fixture().lead(1, 4, 0).verdict.is_ok());
         assert!(fixture().lead(1, 2, 0).verdict.is_err());
     }
 
     #[test]
     fn check_fails_when_leader_epoch_has_two_leaders() {
-        assert!(Fixture::new(EpochsAdvance::default()).lead(1, 3, 0).lead(2, 3, 0).verdict.is_err());
+        assert!(Fixture::new(INVARIANT).lead(1, 3, 0).lead(2, 3, 0).verdict.is_err());
     }
 }

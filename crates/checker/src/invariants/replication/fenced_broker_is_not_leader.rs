@@ -2,42 +2,26 @@
 //! an ISR nor a leader (KIP-841). The records of one controller operation are applied together, so the check runs at
 //! the first event with a later timestamp.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use metadata::record::Record;
 use protocol::ids::BrokerId;
 use std::collections::BTreeSet;
 
 /// Detects fenced or shutting-down brokers that are still leaders or ISR members.
+pub const INVARIANT: Invariant = Invariant {
+    name: "fenced_broker_is_not_leader",
+    description: "8: a broker that is fenced or shutting down is neither a leader nor in an ISR",
+    reliance: Reliance::Nothing,
+    precheck_kinds: &EventKind::ALL,
+    ..Invariant::stateful::<FencedBrokerIsNotLeader>(&[EventKind::Replica, EventKind::Controller])
+};
+
 #[derive(Default)]
-pub struct FencedBrokerIsNotLeader {
+struct FencedBrokerIsNotLeader {
     changed_at: Option<u64>,
 }
 
-impl Invariant for FencedBrokerIsNotLeader {
-    fn name(&self) -> &'static str {
-        "fenced_broker_is_not_leader"
-    }
-
-    fn description(&self) -> &'static str {
-        "8: a broker that is fenced or shutting down is neither a leader nor in an ISR"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::ALL
-    }
-
+impl Check for FencedBrokerIsNotLeader {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if self.changed_at.is_none_or(|at| at == observed.at) {
             return Ok(());
@@ -91,7 +75,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_fenced_broker_is_in_isr() {
-        let fixture = || Fixture::new(FencedBrokerIsNotLeader::default()).cluster();
+        let fixture = || Fixture::new(INVARIANT).cluster();
         let fence = Record::FenceBroker { broker_id: BrokerId(3), broker_epoch: BrokerEpoch(2) };
         assert!(fixture().record(Record::NoOp).record(Record::NoOp).verdict.is_ok());
         assert!(fixture().record(fence).record(Record::NoOp).verdict.is_err());

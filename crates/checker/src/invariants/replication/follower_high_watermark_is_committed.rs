@@ -4,19 +4,23 @@
 //! A replica accepts the gaps in its log when it is elected, but the ledger takes them as lost only once it leads. If
 //! it stops in between, its high watermark may pass a gap.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
 /// Detects follower high watermarks that cover uncommitted or divergent records.
+pub const INVARIANT: Invariant = Invariant {
+    name: "follower_high_watermark_is_committed",
+    description: "23: a follower has only committed records below its high watermark",
+    reliance: Reliance::ReplicaBatches,
+    ..Invariant::stateful::<FollowerHighWatermarkIsCommitted>(&[EventKind::Replica, EventKind::Controller])
+};
+
 #[derive(Default)]
-pub struct FollowerHighWatermarkIsCommitted {
+struct FollowerHighWatermarkIsCommitted {
     /// The start of the first gap of each replica that was elected with one, and has not led since.
     accepted_gaps: BTreeMap<(BrokerId, TopicPartition), Offset>,
 }
@@ -36,23 +40,7 @@ impl FollowerHighWatermarkIsCommitted {
     }
 }
 
-impl Invariant for FollowerHighWatermarkIsCommitted {
-    fn name(&self) -> &'static str {
-        "follower_high_watermark_is_committed"
-    }
-
-    fn description(&self) -> &'static str {
-        "23: a follower has only committed records below its high watermark"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaBatches
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER
-    }
-
+impl Check for FollowerHighWatermarkIsCommitted {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         self.track_accepted_gaps(ledger, observed);
         let (AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, leading: false, .. })
@@ -88,8 +76,8 @@ mod tests {
     use crate::invariants::fixture::{Fixture, elected, orders};
     use storage::event::{AppendOrigin, LogEvent};
 
-    fn fixture(crc: u32) -> Fixture<FollowerHighWatermarkIsCommitted> {
-        Fixture::new(FollowerHighWatermarkIsCommitted::default())
+    fn fixture(crc: u32) -> Fixture {
+        Fixture::new(INVARIANT)
             .append(1, 0, 0, 9, AppendOrigin::Leader)
             .append(2, 0, 0, crc, AppendOrigin::Follower)
             .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
@@ -111,7 +99,7 @@ mod tests {
     #[test]
     fn high_watermark_may_pass_gap_only_after_replica_was_elected_with_it() {
         let with_gap = || {
-            let fixture = (0..3).fold(Fixture::new(FollowerHighWatermarkIsCommitted::default()).cluster(), |it, at| {
+            let fixture = (0..3).fold(Fixture::new(INVARIANT).cluster(), |it, at| {
                 it.append(1, at, 0, 9, AppendOrigin::Leader).append(2, at, 0, 9, AppendOrigin::Follower)
             });
             let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));

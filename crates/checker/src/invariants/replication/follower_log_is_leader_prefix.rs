@@ -4,11 +4,8 @@
 //! The whole log is compared at the follower's first append in a leader epoch. After that, only each new batch is
 //! compared.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, Exemption, Ledger},
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::{Batch, Exemption};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -22,28 +19,19 @@ struct FollowerState {
 }
 
 /// Compares a follower's log with its leader's on every follower append.
+pub const INVARIANT: Invariant = Invariant {
+    name: "follower_log_is_leader_prefix",
+    description: "18: when a follower appends, its log is a prefix of its leader's log",
+    reliance: Reliance::ReplicaBatches,
+    ..Invariant::stateful::<FollowerLogIsLeaderPrefix>(&[EventKind::Log, EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct FollowerLogIsLeaderPrefix {
+struct FollowerLogIsLeaderPrefix {
     following: BTreeMap<(BrokerId, TopicPartition), FollowerState>,
 }
 
-impl Invariant for FollowerLogIsLeaderPrefix {
-    fn name(&self) -> &'static str {
-        "follower_log_is_leader_prefix"
-    }
-
-    fn description(&self) -> &'static str {
-        "18: when a follower appends, its log is a prefix of its leader's log"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaBatches
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA
-    }
-
+impl Check for FollowerLogIsLeaderPrefix {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let follower = observed.broker;
         match observed.event {
@@ -122,7 +110,7 @@ mod tests {
             log_end_offset: Offset(2),
             high_watermark: Offset(1),
         };
-        let mut run = Fixture::new(FollowerLogIsLeaderPrefix::default());
+        let mut run = Fixture::new(INVARIANT);
         run = run.append(1, 0, 0, 9, AppendOrigin::Leader).append(2, 0, 0, 9, AppendOrigin::Follower);
         run = run.append(2, 1, 1, 7, AppendOrigin::Leader);
         run = run.append(1, 1, 0, 8, AppendOrigin::Leader).append(1, 2, 0, 6, AppendOrigin::Leader);

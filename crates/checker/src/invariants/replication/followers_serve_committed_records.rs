@@ -6,52 +6,34 @@
 //! After a loss, a follower may serve the lost records until it learns of the loss, like a deposed leader. The leader
 //! epoch of an unclean election is such a notice.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 
 /// Detects followers that serve uncommitted or divergent records.
-pub struct FollowersServeCommittedRecords;
+pub const INVARIANT: Invariant = Invariant {
+    name: "followers_serve_committed_records",
+    description: "23: no follower serves an uncommitted record",
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for FollowersServeCommittedRecords {
-    fn name(&self) -> &'static str {
-        "followers_serve_committed_records"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(&ReplicaEvent::FollowerServed { partition, leader_epoch, from, to }) = observed.event else {
+        return Ok(());
+    };
+    let (broker, committed) = (observed.broker, ledger.true_high_watermark(partition));
+    let reason = match ledger.matches_committed(broker, partition, to) {
+        _ if to > committed => format!("only offsets below {committed} are committed"),
+        // A missing batch is not served.
+        Err(difference) if difference.held.is_some() => format!("holds {difference}"),
+        Ok(()) | Err(_) => return Ok(()),
+    };
+    let state = ledger.image.partition(partition).filter(|state| state.leader_epoch == leader_epoch);
+    let knows_of_loss = state.is_some_and(|state| state.unclean_epoch == Some(leader_epoch));
+    if ledger.is_superseded(broker, partition) && !knows_of_loss && ledger.exempt(Exemption::SupersededReplica) {
+        return Ok(());
     }
-
-    fn description(&self) -> &'static str {
-        "23: no follower serves an uncommitted record"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Exact
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(&ReplicaEvent::FollowerServed { partition, leader_epoch, from, to }) = observed.event
-        else {
-            return Ok(());
-        };
-        let (broker, committed) = (observed.broker, ledger.true_high_watermark(partition));
-        let reason = match ledger.matches_committed(broker, partition, to) {
-            _ if to > committed => format!("only offsets below {committed} are committed"),
-            // A missing batch is not served.
-            Err(difference) if difference.held.is_some() => format!("holds {difference}"),
-            Ok(()) | Err(_) => return Ok(()),
-        };
-        let state = ledger.image.partition(partition).filter(|state| state.leader_epoch == leader_epoch);
-        let knows_of_loss = state.is_some_and(|state| state.unclean_epoch == Some(leader_epoch));
-        if ledger.is_superseded(broker, partition) && !knows_of_loss && ledger.exempt(Exemption::SupersededReplica) {
-            return Ok(());
-        }
-        Err(format!("{partition}: follower {broker} serves offsets {from} to {}, but {reason}", to.plus(-1)))
-    }
+    Err(format!("{partition}: follower {broker} serves offsets {from} to {}, but {reason}", to.plus(-1)))
 }
 
 #[cfg(test)]
@@ -62,8 +44,8 @@ mod tests {
     use storage::event::AppendOrigin;
 
     /// Offset 0 is committed, and offset 1 is not. Follower 3 has both, and `crc` is that of its first batch.
-    fn fixture(crc: u32) -> Fixture<FollowersServeCommittedRecords> {
-        Fixture::new(FollowersServeCommittedRecords)
+    fn fixture(crc: u32) -> Fixture {
+        Fixture::new(INVARIANT)
             .cluster()
             .append(1, 0, 0, 9, AppendOrigin::Leader)
             .append(3, 0, 0, crc, AppendOrigin::Follower)

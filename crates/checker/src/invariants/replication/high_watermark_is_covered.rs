@@ -2,34 +2,24 @@
 //! advance while the ISR is below `min.insync.replicas`, never decreases within a leader epoch, and lies within the log
 //! (KIP-966, KAFKA-15583).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
 /// Checks every high watermark update against the replicas' logs and the ISR size.
+pub const INVARIANT: Invariant = Invariant {
+    name: "high_watermark_is_covered",
+    description: "15: all ISR members have the records below the high watermark, which does not advance under min ISR",
+    ..Invariant::stateful::<HighWatermarkIsCovered>(&[EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct HighWatermarkIsCovered {
+struct HighWatermarkIsCovered {
     last: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
 }
 
-impl Invariant for HighWatermarkIsCovered {
-    fn name(&self) -> &'static str {
-        "high_watermark_is_covered"
-    }
-
-    fn description(&self) -> &'static str {
-        "15: all ISR members have the records below the high watermark, which does not advance under min ISR"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
+impl Check for HighWatermarkIsCovered {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         match observed.event {
@@ -123,8 +113,8 @@ mod tests {
     use storage::event::{AppendOrigin, LogEvent};
     use uuid::Uuid;
 
-    fn fixture() -> Fixture<HighWatermarkIsCovered> {
-        let fixture = Fixture::new(HighWatermarkIsCovered::default()).cluster();
+    fn fixture() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         (1..=3).fold(fixture, |fixture, broker| fixture.append(broker, 0, 0, 9, AppendOrigin::Follower))
     }
 
@@ -213,7 +203,7 @@ mod tests {
             let topic = Record::Topic { name: "other".into(), topic_id: other.topic_id };
             let (resource, name) = (ConfigResource::Topic("other".into()), "min.insync.replicas".into());
             let config = Record::Config { resource, name, value: Some(min_isr.into()) };
-            let fixture = Fixture::new(HighWatermarkIsCovered::default()).cluster().record(topic).record(config);
+            let fixture = Fixture::new(INVARIANT).cluster().record(topic).record(config);
             let advanced = ReplicaEvent::HighWatermark {
                 partition: other,
                 leader_epoch: LeaderEpoch(0),

@@ -1,76 +1,57 @@
 //! Pure. Leader candidate completeness: every replica in the controller's ISR or ELR that runs under its registered
 //! broker epoch has all committed records (KIP-966; KIP-497, KIP-903).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicPartition};
 
 /// Detects ISR and ELR members that are missing committed records.
-pub struct IsrCoversHighWatermark;
+pub const INVARIANT: Invariant = Invariant {
+    name: "isr_covers_high_watermark",
+    description: "11: every replica in the ISR or ELR has all records below the high watermark",
+    holds_after_quorum_restore: false,
+    ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
+};
 
-impl IsrCoversHighWatermark {
-    fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Result<(), String> {
-        let Some(state) = ledger.image.partition(partition) else { return Ok(()) };
-        // The loss is known only when the new leader starts.
-        if ledger.is_exposed(partition) && !ledger.has_leader_started(partition) {
-            return Ok(());
-        }
-        // A replica in an offline log directory cannot be elected, although the directory may return with its data.
-        let members = state.isr.iter().chain(&state.elr).copied();
-        let candidates: Vec<BrokerId> = members.filter(|member| ledger.image.is_online(state, *member)).collect();
-        let Some(to) = ledger.committed.get(&partition).map(|committed| committed.true_high_watermark) else {
-            return Ok(());
-        };
-        for candidate in candidates.into_iter().filter(|candidate| ledger.is_current(*candidate)).collect::<Vec<_>>() {
-            if ledger.replica(candidate, partition).is_none() {
-                // A replica needs no log if the partition is empty or all of its records were deleted.
-                if to <= ledger.deleted_below(partition) {
-                    continue;
-                }
-                return Err(format!(
-                    "{partition}: broker {candidate} is electable at committed offset {to}, but has no log"
-                ));
-            }
-            ledger.matches_committed(candidate, partition, to).map_err(|difference| {
-                format!("{partition}: broker {candidate} is electable at committed offset {to}, but holds {difference}")
-            })?;
-        }
-        Ok(())
+fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Result<(), String> {
+    let Some(state) = ledger.image.partition(partition) else { return Ok(()) };
+    // The loss is known only when the new leader starts.
+    if ledger.is_exposed(partition) && !ledger.has_leader_started(partition) {
+        return Ok(());
     }
+    // A replica in an offline log directory cannot be elected, although the directory may return with its data.
+    let members = state.isr.iter().chain(&state.elr).copied();
+    let candidates: Vec<BrokerId> = members.filter(|member| ledger.image.is_online(state, *member)).collect();
+    let Some(to) = ledger.committed.get(&partition).map(|committed| committed.true_high_watermark) else {
+        return Ok(());
+    };
+    for candidate in candidates.into_iter().filter(|candidate| ledger.is_current(*candidate)).collect::<Vec<_>>() {
+        if ledger.replica(candidate, partition).is_none() {
+            // A replica needs no log if the partition is empty or all of its records were deleted.
+            if to <= ledger.deleted_below(partition) {
+                continue;
+            }
+            return Err(format!(
+                "{partition}: broker {candidate} is electable at committed offset {to}, but has no log"
+            ));
+        }
+        ledger.matches_committed(candidate, partition, to).map_err(|difference| {
+            format!("{partition}: broker {candidate} is electable at committed offset {to}, but holds {difference}")
+        })?;
+    }
+    Ok(())
 }
 
-impl Invariant for IsrCoversHighWatermark {
-    fn name(&self) -> &'static str {
-        "isr_covers_high_watermark"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    if let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: true, .. }) = observed.event {
+        return candidates(ledger, *partition);
     }
-
-    fn description(&self) -> &'static str {
-        "11: every replica in the ISR or ELR has all records below the high watermark"
+    if let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.new_record {
+        let partition = TopicPartition { topic_id: *topic_id, partition: *partition };
+        return candidates(ledger, partition);
     }
-
-    fn holds_after_quorum_restore(&self) -> bool {
-        false
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        if let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: true, .. }) = observed.event {
-            return Self::candidates(ledger, *partition);
-        }
-        if let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.new_record {
-            let partition = TopicPartition { topic_id: *topic_id, partition: *partition };
-            return Self::candidates(ledger, partition);
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -82,7 +63,7 @@ mod tests {
     #[test]
     fn check_fails_when_isr_member_is_missing_committed_record() {
         let fixture = || {
-            Fixture::new(IsrCoversHighWatermark).cluster().append(1, 0, 0, 9, AppendOrigin::Leader).append(
+            Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader).append(
                 2,
                 0,
                 0,
@@ -100,7 +81,7 @@ mod tests {
     #[test]
     fn check_fails_when_isr_member_has_no_log() {
         let commits = |to| {
-            let fixture = Fixture::new(IsrCoversHighWatermark).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
             fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, to, &[1, 2], &[1, 2]).verdict
         };
         assert!(commits(0).is_ok());

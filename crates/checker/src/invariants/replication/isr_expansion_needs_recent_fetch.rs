@@ -2,14 +2,8 @@
 //! if the follower has fetched recently. An old fetch is not enough (`Partition.maybeExpandIsr`, which runs when a
 //! follower fetches).
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeMap;
@@ -19,31 +13,22 @@ const DRIFT_FACTOR: u64 = 2;
 const SLACK: u64 = 1_000_000_000;
 
 /// Detects ISR expansions for followers that have stopped fetching.
+pub const INVARIANT: Invariant = Invariant {
+    name: "isr_expansion_needs_recent_fetch",
+    description: "15: a follower is added to the ISR only if it has fetched recently",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<IsrExpansionNeedsRecentFetch>(&[EventKind::Replica, EventKind::Fetch, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct IsrExpansionNeedsRecentFetch {
+struct IsrExpansionNeedsRecentFetch {
     /// `replica.lag.time.max.ms`, in nanoseconds.
     lag_max: u64,
     /// The time of the last fetch, by leader, partition and follower, in nanoseconds.
     fetched: BTreeMap<(BrokerId, TopicPartition, BrokerId), u64>,
 }
 
-impl Invariant for IsrExpansionNeedsRecentFetch {
-    fn name(&self) -> &'static str {
-        "isr_expansion_needs_recent_fetch"
-    }
-
-    fn description(&self) -> &'static str {
-        "15: a follower is added to the ISR only if it has fetched recently"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::FETCHES | EventKinds::SIMULATOR
-    }
-
+impl Check for IsrExpansionNeedsRecentFetch {
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Built { replica_lag_ms, .. }) => {
@@ -86,7 +71,7 @@ mod tests {
             fetch_offset: Offset(0),
         };
         let proposed = ReplicaEvent::IsrProposed { partition, leader_epoch, isr: set(&[1]), proposed: set(&[1, 2]) };
-        let fixture = Fixture::new(IsrExpansionNeedsRecentFetch::default()).cluster().replica(1, fetched);
+        let fixture = Fixture::new(INVARIANT).cluster().replica(1, fetched);
         fixture.wait(after).replica(1, proposed).verdict
     }
 

@@ -2,17 +2,21 @@
 //! After a failure, another replica leads or the partition has no leader (KIP-112, KIP-858). The records of one
 //! controller operation are applied together, so the check runs at the first event with a later timestamp.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, DirectoryId};
 
 /// Detects leaders whose log directory is not in their broker's registration.
+pub const INVARIANT: Invariant = Invariant {
+    name: "leader_has_directory",
+    description: "85: a replica in a failed log directory is never the leader",
+    reliance: Reliance::Nothing,
+    precheck_kinds: &EventKind::ALL,
+    ..Invariant::stateful::<LeaderHasDirectory>(&[EventKind::Replica, EventKind::Controller])
+};
+
 #[derive(Default)]
-pub struct LeaderHasDirectory {
+struct LeaderHasDirectory {
     changed_at: Option<u64>,
 }
 
@@ -22,27 +26,7 @@ fn directory_of(state: &PartitionImage, leader: BrokerId) -> Option<DirectoryId>
     state.directories.get(at).copied().filter(|directory| directory.is_assigned())
 }
 
-impl Invariant for LeaderHasDirectory {
-    fn name(&self) -> &'static str {
-        "leader_has_directory"
-    }
-
-    fn description(&self) -> &'static str {
-        "85: a replica in a failed log directory is never the leader"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::ALL
-    }
-
+impl Check for LeaderHasDirectory {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if self.changed_at.is_none_or(|at| at == observed.at) {
             return Ok(());
@@ -95,7 +79,7 @@ mod tests {
     #[test]
     fn check_fails_when_leader_directory_is_not_registered() {
         let verdict = |broker_id| {
-            let fixture = Fixture::new(LeaderHasDirectory::default()).cluster();
+            let fixture = Fixture::new(INVARIANT).cluster();
             let leader =
                 fixture.ledger.image.partition(orders()).and_then(|state| state.leader).expect("leader is set");
             let other = if leader.0 == 1 { 2 } else { 1 };

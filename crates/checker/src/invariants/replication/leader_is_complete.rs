@@ -1,48 +1,34 @@
 //! Pure. Leader completeness: a new leader has every record that was ever committed, except after a declared unclean
 //! leader election beyond the fault budget (KIP-101, KIP-966).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::Invariant,
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 
 /// Compares each new leader's log with the committed log.
-pub struct LeaderIsComplete;
+pub const INVARIANT: Invariant = Invariant {
+    name: "leader_is_complete",
+    description: "12: a new leader has all committed records",
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for LeaderIsComplete {
-    fn name(&self) -> &'static str {
-        "leader_is_complete"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) = observed.event else {
+        return Ok(());
+    };
+    // A paused broker may learn of its election after its epoch has ended. No replica follows it.
+    let is_deposed = ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
+    if is_deposed || ledger.is_topic_deleted(*partition) {
+        return Ok(());
     }
-
-    fn description(&self) -> &'static str {
-        "12: a new leader has all committed records"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) = observed.event else {
-            return Ok(());
-        };
-        // A paused broker may learn of its election after its epoch has ended. No replica follows it.
-        let is_deposed = ledger.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
-        if is_deposed || ledger.is_topic_deleted(*partition) {
-            return Ok(());
-        }
-        let Some(committed) = ledger.committed.get(partition) else { return Ok(()) };
-        let to = committed.true_high_watermark;
-        ledger.matches_committed(observed.broker, *partition, to).map_err(|difference| {
-            let broker = observed.broker;
-            format!(
-                "{partition}: broker {broker} leads epoch {leader_epoch}, but below committed offset {to} has \
-                 {difference}"
-            )
-        })
-    }
+    let Some(committed) = ledger.committed.get(partition) else { return Ok(()) };
+    let to = committed.true_high_watermark;
+    ledger.matches_committed(observed.broker, *partition, to).map_err(|difference| {
+        let broker = observed.broker;
+        format!(
+            "{partition}: broker {broker} leads epoch {leader_epoch}, but below committed offset {to} has \
+             {difference}"
+        )
+    })
 }
 
 #[cfg(test)]
@@ -56,7 +42,7 @@ mod tests {
     #[test]
     fn check_fails_when_new_leader_is_missing_committed_record() {
         let fixture = || {
-            Fixture::new(LeaderIsComplete)
+            Fixture::new(INVARIANT)
                 .append(1, 0, 0, 9, AppendOrigin::Leader)
                 .append(2, 0, 0, 9, AppendOrigin::Follower)
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
@@ -73,7 +59,7 @@ mod tests {
                 unreachable!("in_sync returns a PartitionChange")
             };
             *leader_epoch = LeaderEpoch(current_epoch);
-            let fixture = Fixture::new(LeaderIsComplete).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
             let fixture = fixture.high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
             let topic = Record::Topic { name: "orders".into(), topic_id: orders().topic_id };
             fixture.record(topic).record(record)

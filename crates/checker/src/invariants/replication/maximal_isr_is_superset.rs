@@ -1,69 +1,49 @@
 //! Pure. Quorum superset: the maximal ISR, which a leader waits for, includes every replica that the controller could
 //! elect (KIP-497, KIP-966).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 
 /// Compares a leader's maximal ISR with the controller's ISR and ELR whenever the high watermark advances.
-pub struct MaximalIsrIsSuperset;
+pub const INVARIANT: Invariant = Invariant {
+    name: "maximal_isr_is_superset",
+    description: "14: a leader's maximal ISR includes every replica that the controller could elect",
+    reliance: Reliance::Nothing,
+    holds_after_quorum_restore: false,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for MaximalIsrIsSuperset {
-    fn name(&self) -> &'static str {
-        "maximal_isr_is_superset"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::HighWatermark {
+        partition,
+        leader_epoch,
+        leading: true,
+        isr,
+        maximal_isr,
+        effective_min_isr,
+        high_watermark,
+        ..
+    }) = observed.event
+    else {
+        return Ok(());
+    };
+    let Some(state) = ledger.image.partition(*partition) else { return Ok(()) };
+    let stale = state.leader_epoch != *leader_epoch || state.leader != Some(observed.broker);
+    if isr.len() < *effective_min_isr {
+        return Err(format!(
+            "{partition}: high watermark advanced to {high_watermark} with ISR {isr:?}, below min ISR \
+             {effective_min_isr}"
+        ));
     }
-
-    fn description(&self) -> &'static str {
-        "14: a leader's maximal ISR includes every replica that the controller could elect"
+    if stale {
+        return Ok(());
     }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn holds_after_quorum_restore(&self) -> bool {
-        false
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::HighWatermark {
-            partition,
-            leader_epoch,
-            leading: true,
-            isr,
-            maximal_isr,
-            effective_min_isr,
-            high_watermark,
-            ..
-        }) = observed.event
-        else {
-            return Ok(());
-        };
-        let Some(state) = ledger.image.partition(*partition) else { return Ok(()) };
-        let stale = state.leader_epoch != *leader_epoch || state.leader != Some(observed.broker);
-        if isr.len() < *effective_min_isr {
-            return Err(format!(
-                "{partition}: high watermark advanced to {high_watermark} with ISR {isr:?}, below min ISR \
-                 {effective_min_isr}"
-            ));
-        }
-        if stale {
-            return Ok(());
-        }
-        match state.isr.iter().chain(&state.elr).find(|electable| !maximal_isr.contains(electable)) {
-            Some(missed) => Err(format!(
-                "{partition}: broker {missed} is electable, but the leader advanced its high watermark to \
-                 {high_watermark} with maximal ISR {maximal_isr:?}"
-            )),
-            None => Ok(()),
-        }
+    match state.isr.iter().chain(&state.elr).find(|electable| !maximal_isr.contains(electable)) {
+        Some(missed) => Err(format!(
+            "{partition}: broker {missed} is electable, but the leader advanced its high watermark to \
+             {high_watermark} with maximal ISR {maximal_isr:?}"
+        )),
+        None => Ok(()),
     }
 }
 
@@ -74,15 +54,14 @@ mod tests {
 
     #[test]
     fn check_fails_when_maximal_isr_omits_electable_replica() {
-        let fixture = || Fixture::new(MaximalIsrIsSuperset).cluster();
+        let fixture = || Fixture::new(INVARIANT).cluster();
         assert!(fixture().high_watermark(1, 0, 1, &[1, 2], &[1, 2, 3]).verdict.is_ok());
         assert!(fixture().high_watermark(1, 0, 1, &[1, 2], &[1, 2]).verdict.is_err());
     }
 
     #[test]
     fn check_fails_when_high_watermark_advances_under_min_isr() {
-        let advances =
-            |isr: &[i32]| Fixture::new(MaximalIsrIsSuperset).cluster().high_watermark(1, 0, 0, isr, &[1, 2, 3]).verdict;
+        let advances = |isr: &[i32]| Fixture::new(INVARIANT).cluster().high_watermark(1, 0, 0, isr, &[1, 2, 3]).verdict;
         assert!(advances(&[1, 2]).is_ok());
         assert!(advances(&[1]).is_err());
     }

@@ -2,14 +2,8 @@
 //! whether loaded from a snapshot or built from records, equals a replay of the preceding records. After a quorum
 //! restore a broker may have an image of the lost history, but never a mix of the two histories.
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use metadata::event::ControllerEvent;
 use metadata::record::Record;
@@ -17,28 +11,19 @@ use protocol::ids::{BrokerId, MetadataOffset};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Compares the metadata records and images of all nodes.
+pub const INVARIANT: Invariant = Invariant {
+    name: "metadata_prefixes_agree",
+    description: "5: all nodes apply the same metadata records in the same order",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<MetadataPrefixesAgree>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct MetadataPrefixesAgree {
+struct MetadataPrefixesAgree {
     records: BTreeMap<MetadataOffset, (BrokerId, Arc<Record>)>,
 }
 
-impl Invariant for MetadataPrefixesAgree {
-    fn name(&self) -> &'static str {
-        "metadata_prefixes_agree"
-    }
-
-    fn description(&self) -> &'static str {
-        "5: all nodes apply the same metadata records in the same order"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::SIMULATOR
-    }
-
+impl Check for MetadataPrefixesAgree {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         match observed.event {
@@ -89,7 +74,7 @@ mod tests {
             offset: MetadataOffset(0),
             record: Arc::new(Record::FeatureLevel { name: "metadata.version".into(), level }),
         };
-        let fixture = || Fixture::new(MetadataPrefixesAgree::default()).replica(1, applied(1));
+        let fixture = || Fixture::new(INVARIANT).replica(1, applied(1));
         assert!(fixture().replica(2, applied(1)).verdict.is_ok());
         assert!(fixture().replica(2, applied(2)).verdict.is_err());
     }
@@ -97,7 +82,7 @@ mod tests {
     #[test]
     fn check_fails_when_image_mixes_lost_and_restored_history() {
         let term = |id| Record::LeaderChange { term_id: protocol::ids::TermId(id) };
-        let backup = || Fixture::new(MetadataPrefixesAgree::default()).cluster();
+        let backup = || Fixture::new(INVARIANT).cluster();
         let holds = |image: metadata::image::Image| {
             let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.image.offset() };
             let restored = backup().record(term(1)).inject(restore).record(term(2)).record(term(3));
@@ -117,7 +102,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_image_differs_from_replay() {
-        let fixture = || Fixture::new(MetadataPrefixesAgree::default()).cluster();
+        let fixture = || Fixture::new(INVARIANT).cluster();
         let (next, digest) = (fixture().ledger.image.offset(), fixture().ledger.image.digest());
         assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest }).verdict.is_ok());
         assert!(fixture().replica(2, ReplicaEvent::MetadataImage { next, digest: digest ^ 1 }).verdict.is_err());

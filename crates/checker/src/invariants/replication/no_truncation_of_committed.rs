@@ -13,14 +13,9 @@
 //! - Compaction has removed the batch, and a bit has flipped in the leader's `leader-epoch-checkpoint`. No batch can
 //!   reveal that the start of a leader epoch has moved within a gap (`crates/storage/src/lib.rs`).
 
-use crate::{
-    event::{
-        ClusterEvent, DiskChange,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, Exemption, Ledger},
-};
+use crate::event::{ClusterEvent, DiskChange};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::{Batch, Exemption};
 use broker_event::ReplicaEvent;
 use metadata::record::ConfigResource;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -28,8 +23,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// Detects truncations that remove committed batches.
+pub const INVARIANT: Invariant = Invariant {
+    name: "no_truncation_of_committed",
+    description: "17: no replica truncates a committed batch",
+    reliance: Reliance::ReplicaBatches,
+    precheck_kinds: &[EventKind::Log],
+    ..Invariant::stateful::<NoTruncationOfCommitted>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct NoTruncationOfCommitted {
+struct NoTruncationOfCommitted {
     /// For each partition, the first offset that each leader epoch committed.
     committed_in: BTreeMap<TopicPartition, BTreeMap<Offset, LeaderEpoch>>,
     /// The leader epoch in which each follower is fetching.
@@ -114,27 +117,7 @@ fn starts_inside_gap(ledger: &Ledger, broker: BrokerId, partition: TopicPartitio
     })
 }
 
-impl Invariant for NoTruncationOfCommitted {
-    fn name(&self) -> &'static str {
-        "no_truncation_of_committed"
-    }
-
-    fn description(&self) -> &'static str {
-        "17: no replica truncates a committed batch"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaBatches
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::LOG
-    }
-
+impl Check for NoTruncationOfCommitted {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let (partition, to) = match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => (partition, *to),
@@ -214,7 +197,7 @@ mod tests {
     #[test]
     fn check_fails_when_committed_batch_is_truncated() {
         let fixture = |crc| {
-            Fixture::new(NoTruncationOfCommitted::default())
+            Fixture::new(INVARIANT)
                 .append(1, 0, 0, 9, AppendOrigin::Leader)
                 .append(2, 0, 0, crc, AppendOrigin::Follower)
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])
@@ -227,7 +210,7 @@ mod tests {
     #[test]
     fn check_fails_when_log_with_committed_batches_is_reset() {
         let empties = |deleted| {
-            let fixture = Fixture::new(NoTruncationOfCommitted::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
             let mut fixture =
                 fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
             if deleted {
@@ -242,8 +225,8 @@ mod tests {
     #[test]
     fn check_allows_truncation_to_missing_record_only_outside_isr() {
         let truncates = |isr: &[i32]| {
-            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
-            let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).cluster();
+            let append = |fixture: Fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
             let fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
             let fixture = fixture.append(2, 0, 0, 9, AppendOrigin::Follower).append(2, 2, 0, 9, AppendOrigin::Follower);
             fixture.record(in_sync(isr)).truncate(2, 3, 1).verdict
@@ -255,7 +238,7 @@ mod tests {
     #[test]
     fn check_allows_truncation_to_log_start_only_inside_gap_with_later_hole() {
         let truncates = |held: &[i64], gap: (i64, i64), isr: &[i32]| {
-            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+            let fixture = Fixture::new(INVARIANT).cluster();
             let fixture = (0..5).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
             let fixture = fixture.high_watermark(1, 0, 5, &[1, 3], &[1, 3]).record(in_sync(isr));
             let mut fixture = held.iter().fold(fixture, |it, at| it.append(2, *at, 0, 9, AppendOrigin::Follower));
@@ -273,8 +256,8 @@ mod tests {
     #[test]
     fn check_allows_emptying_log_only_outside_isr_and_behind_cleaned_records() {
         let empties = |isr: &[i32], to| {
-            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
-            let append = |fixture: Fixture<_>, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).cluster();
+            let append = |fixture: Fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
             let fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
             let cleaned = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(to), batches: vec![] };
             let fixture = fixture.append(2, 0, 0, 9, AppendOrigin::Follower).log(1, cleaned);
@@ -294,7 +277,7 @@ mod tests {
                 name: "cleanup.policy".into(),
                 value: Some(policy.into()),
             };
-            let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster().record(config);
+            let fixture = Fixture::new(INVARIANT).cluster().record(config);
             let fixture = fixture.append(1, 0, 0, 9, AppendOrigin::Leader).append(2, 0, 0, 9, AppendOrigin::Follower);
             let mut fixture = fixture.high_watermark(1, 0, 1, &[1, 3], &[1, 3]).record(in_sync(isr));
             if has_gap {
@@ -311,7 +294,7 @@ mod tests {
     /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2
     /// leads epoch 3 and commits it, while broker 1 still follows broker 3.
     fn stale_truncation(isr: &[i32], follows_in: i32, committed_in: i32) -> Result<(), String> {
-        let fixture = Fixture::new(NoTruncationOfCommitted::default()).cluster();
+        let fixture = Fixture::new(INVARIANT).cluster();
         let fixture = fixture.append(1, 0, 1, 9, AppendOrigin::Leader).append(2, 0, 1, 9, AppendOrigin::Follower);
         let follows = ReplicaEvent::BecameFollower {
             partition: orders(),
@@ -335,7 +318,7 @@ mod tests {
     #[test]
     fn check_allows_truncation_of_compacted_batch_only_if_epoch_checkpoint_of_leader_has_flipped_bit() {
         let passes = |broker, removed, isr: &[i32]| {
-            let fixture = (0..2).fold(Fixture::new(NoTruncationOfCommitted::default()).cluster(), |fixture, at| {
+            let fixture = (0..2).fold(Fixture::new(INVARIANT).cluster(), |fixture, at| {
                 fixture.append(1, at, 0, 7, AppendOrigin::Leader).append(3, at, 0, 7, AppendOrigin::Follower)
             });
             let at = Offset(removed);

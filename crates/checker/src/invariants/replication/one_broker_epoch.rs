@@ -1,48 +1,30 @@
 //! Pure. A broker epoch identifies one incarnation of one broker in the whole cluster, and a broker's next incarnation
 //! gets a larger epoch (KIP-631, KIP-903).
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerEpoch, BrokerId};
 use std::collections::BTreeMap;
 
 /// Detects broker epochs that are reused or that decrease.
+pub const INVARIANT: Invariant = Invariant {
+    name: "one_broker_epoch",
+    description: "7: a broker epoch identifies one incarnation of one broker",
+    reliance: Reliance::Nothing,
+    holds_after_quorum_restore: false,
+    ..Invariant::stateful::<OneBrokerEpoch>(&[EventKind::Replica, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct OneBrokerEpoch {
+struct OneBrokerEpoch {
     /// The current incarnation of each broker: the number of times that it has started.
     incarnations: BTreeMap<BrokerId, u64>,
     owners: BTreeMap<BrokerEpoch, (BrokerId, u64)>,
     largest: BTreeMap<BrokerId, BrokerEpoch>,
 }
 
-impl Invariant for OneBrokerEpoch {
-    fn name(&self) -> &'static str {
-        "one_broker_epoch"
-    }
-
-    fn description(&self) -> &'static str {
-        "7: a broker epoch identifies one incarnation of one broker"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn holds_after_quorum_restore(&self) -> bool {
-        false
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::SIMULATOR
-    }
-
+impl Check for OneBrokerEpoch {
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
@@ -80,8 +62,8 @@ mod tests {
         ReplicaEvent::Registered { broker_epoch: BrokerEpoch(epoch) }
     }
 
-    fn fixture() -> Fixture<OneBrokerEpoch> {
-        Fixture::new(OneBrokerEpoch::default()).inject(ClusterEvent::Started { broker: 1 }).replica(1, registered(5))
+    fn fixture() -> Fixture {
+        Fixture::new(INVARIANT).inject(ClusterEvent::Started { broker: 1 }).replica(1, registered(5))
     }
 
     #[test]

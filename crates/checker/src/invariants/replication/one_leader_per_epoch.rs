@@ -1,38 +1,26 @@
 //! Pure. Only one broker appends as leader in a leader epoch, and a pair of offset and leader epoch identifies the same
 //! batch on every replica (KIP-101, KIP-279).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::{AppendOrigin, LogEvent};
 
 /// Detects split brain: two leaders, or two different batches at one offset, in the same leader epoch.
+pub const INVARIANT: Invariant = Invariant {
+    name: "one_leader_per_epoch",
+    description: "16: one broker appends per leader epoch, and an offset in that epoch holds the same batch on all \
+                  replicas",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<OneLeaderPerEpoch>(&[EventKind::Log])
+};
+
 #[derive(Default)]
-pub struct OneLeaderPerEpoch {
+struct OneLeaderPerEpoch {
     appending: BTreeMap<(TopicPartition, LeaderEpoch), BrokerId>,
 }
 
-impl Invariant for OneLeaderPerEpoch {
-    fn name(&self) -> &'static str {
-        "one_leader_per_epoch"
-    }
-
-    fn description(&self) -> &'static str {
-        "16: one broker appends per leader epoch, and an offset in that epoch holds the same batch on all replicas"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG
-    }
-
+impl Check for OneLeaderPerEpoch {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Log(LogEvent::Appended { partition, base_offset, leader_epoch, crc, origin, .. }) =
             observed.event
@@ -69,14 +57,14 @@ mod tests {
 
     #[test]
     fn check_fails_when_two_leaders_append_in_same_epoch() {
-        let fixture = || Fixture::new(OneLeaderPerEpoch::default()).append(1, 0, 4, 9, AppendOrigin::Leader);
+        let fixture = || Fixture::new(INVARIANT).append(1, 0, 4, 9, AppendOrigin::Leader);
         assert!(fixture().append(2, 1, 5, 9, AppendOrigin::Leader).verdict.is_ok());
         assert!(fixture().append(2, 1, 4, 9, AppendOrigin::Leader).verdict.is_err());
     }
 
     #[test]
     fn check_fails_when_batches_differ_at_same_offset_and_epoch() {
-        let fixture = || Fixture::new(OneLeaderPerEpoch::default()).append(1, 0, 4, 9, AppendOrigin::Leader);
+        let fixture = || Fixture::new(INVARIANT).append(1, 0, 4, 9, AppendOrigin::Leader);
         assert!(fixture().append(2, 0, 4, 9, AppendOrigin::Follower).verdict.is_ok());
         assert!(fixture().append(2, 0, 4, 8, AppendOrigin::Follower).verdict.is_err());
     }

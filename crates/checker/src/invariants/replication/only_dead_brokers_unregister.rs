@@ -1,40 +1,23 @@
 //! Pure. Only a fenced broker is unregistered. Unregistering a live broker would remove it from every ISR.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use metadata::record::Record;
 
 /// Checks that a broker is fenced before each `UnregisterBroker` record.
-pub struct OnlyDeadBrokersUnregister;
+pub const INVARIANT: Invariant = Invariant {
+    name: "only_dead_brokers_unregister",
+    description: "86: only a fenced broker is unregistered",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
+};
 
-impl Invariant for OnlyDeadBrokersUnregister {
-    fn name(&self) -> &'static str {
-        "only_dead_brokers_unregister"
+fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let Some((_, Record::UnregisterBroker { broker_id, .. }, before)) = &ledger.new_record else { return Ok(()) };
+    let is_active = before.broker(*broker_id).is_some_and(|broker| !broker.fenced);
+    if is_active {
+        return Err(format!("broker {broker_id} was unregistered while it was not fenced"));
     }
-
-    fn description(&self) -> &'static str {
-        "86: only a fenced broker is unregistered"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let Some((_, Record::UnregisterBroker { broker_id, .. }, before)) = &ledger.new_record else { return Ok(()) };
-        let is_active = before.broker(*broker_id).is_some_and(|broker| !broker.fenced);
-        if is_active {
-            return Err(format!("broker {broker_id} was unregistered while it was not fenced"));
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -46,7 +29,7 @@ mod tests {
     #[test]
     fn check_fails_when_unfenced_broker_is_unregistered() {
         let (broker_id, broker_epoch) = (BrokerId(3), BrokerEpoch(2));
-        let fixture = || Fixture::new(OnlyDeadBrokersUnregister).cluster();
+        let fixture = || Fixture::new(INVARIANT).cluster();
         let unregister = || Record::UnregisterBroker { broker_id, broker_epoch };
         assert!(fixture().record(unregister()).verdict.is_err());
         assert!(fixture().record(Record::FenceBroker { broker_id, broker_epoch }).record(unregister()).verdict.is_ok());

@@ -1,41 +1,24 @@
 //! Pure. Log matching: below its high watermark, a replica's log is byte-identical to the committed log (KIP-101,
 //! KIP-279).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 
 /// Compares a replica's log with the committed log on every high watermark update.
-pub struct PrefixesAgree;
+pub const INVARIANT: Invariant = Invariant {
+    name: "prefixes_agree",
+    description: "13: below the high watermark all replicas hold the same batches",
+    reliance: Reliance::ReplicaBatches,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for PrefixesAgree {
-    fn name(&self) -> &'static str {
-        "prefixes_agree"
-    }
-
-    fn description(&self) -> &'static str {
-        "13: below the high watermark all replicas hold the same batches"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaBatches
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, .. }) = observed.event else {
-            return Ok(());
-        };
-        ledger.matches_committed(observed.broker, *partition, *high_watermark).map_err(|difference| {
-            format!("{partition}: broker {} with high watermark {high_watermark} holds {difference}", observed.broker)
-        })
-    }
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, .. }) = observed.event else {
+        return Ok(());
+    };
+    ledger.matches_committed(observed.broker, *partition, *high_watermark).map_err(|difference| {
+        format!("{partition}: broker {} with high watermark {high_watermark} holds {difference}", observed.broker)
+    })
 }
 
 #[cfg(test)]
@@ -47,7 +30,7 @@ mod tests {
     #[test]
     fn check_fails_when_follower_diverges_below_high_watermark() {
         let fixture = |crc| {
-            Fixture::new(PrefixesAgree)
+            Fixture::new(INVARIANT)
                 .append(1, 0, 0, 9, AppendOrigin::Leader)
                 .append(2, 0, 0, crc, AppendOrigin::Follower)
                 .high_watermark(1, 0, 1, &[1, 2], &[1, 2])

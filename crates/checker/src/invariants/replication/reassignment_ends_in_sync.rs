@@ -2,70 +2,49 @@
 //! below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas, and does not take away
 //! the leader together with every other in-sync replica.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeSet;
 
 /// Checks the replicas and the ISR in each metadata record that ends a reassignment.
-pub struct ReassignmentEndsInSync;
+pub const INVARIANT: Invariant = Invariant {
+    name: "reassignment_ends_in_sync",
+    description: "22: a reassignment completes only when all target replicas are in the ISR",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
+};
 
-impl ReassignmentEndsInSync {
-    fn check_end(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) -> Result<(), String> {
-        let set = |brokers: &[BrokerId]| -> BTreeSet<BrokerId> { brokers.iter().copied().collect() };
-        let (replicas, isr) = (set(&after.replicas), set(&after.isr));
-        let target: BTreeSet<BrokerId> =
-            set(&before.replicas).difference(&set(&before.removing_replicas)).copied().collect();
-        let original: BTreeSet<BrokerId> =
-            set(&before.replicas).difference(&set(&before.adding_replicas)).copied().collect();
-        if before.leader.is_some() && after.leader.is_none() && replicas.is_disjoint(&set(&before.isr)) {
-            return Err(format!("{tp}: the end of a reassignment removed the leader and all of ISR {:?}", before.isr));
-        }
-        // A cancellation restores the original replicas. A new reassignment that completes at once may replace this
-        // one.
-        if isr.is_subset(&replicas) && (replicas == original || isr == replicas) {
-            return Ok(());
-        }
-        Err(format!(
-            "{tp}: reassignment to {target:?} from {original:?} ended with replicas {replicas:?} and ISR {isr:?}"
-        ))
+fn check_end(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) -> Result<(), String> {
+    let set = |brokers: &[BrokerId]| -> BTreeSet<BrokerId> { brokers.iter().copied().collect() };
+    let (replicas, isr) = (set(&after.replicas), set(&after.isr));
+    let target: BTreeSet<BrokerId> =
+        set(&before.replicas).difference(&set(&before.removing_replicas)).copied().collect();
+    let original: BTreeSet<BrokerId> =
+        set(&before.replicas).difference(&set(&before.adding_replicas)).copied().collect();
+    if before.leader.is_some() && after.leader.is_none() && replicas.is_disjoint(&set(&before.isr)) {
+        return Err(format!("{tp}: the end of a reassignment removed the leader and all of ISR {:?}", before.isr));
     }
+    // A cancellation restores the original replicas. A new reassignment that completes at once may replace this
+    // one.
+    if isr.is_subset(&replicas) && (replicas == original || isr == replicas) {
+        return Ok(());
+    }
+    Err(format!("{tp}: reassignment to {target:?} from {original:?} ended with replicas {replicas:?} and ISR {isr:?}"))
 }
 
-impl Invariant for ReassignmentEndsInSync {
-    fn name(&self) -> &'static str {
-        "reassignment_ends_in_sync"
-    }
-
-    fn description(&self) -> &'static str {
-        "22: a reassignment completes only when all target replicas are in the ISR"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let Some((_, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
-            return Ok(());
-        };
-        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-        match (before.partition(tp), ledger.image.partition(tp)) {
-            (Some(before), Some(after)) if !after.is_reassigning() => {
-                // A reassignment that only removes replicas may start and complete in one record.
-                let has_removed = before.replicas.iter().any(|id| !after.replicas.contains(id));
-                if before.is_reassigning() || has_removed { Self::check_end(tp, before, after) } else { Ok(()) }
-            }
-            _ => Ok(()),
+fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let Some((_, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
+        return Ok(());
+    };
+    let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+    match (before.partition(tp), ledger.image.partition(tp)) {
+        (Some(before), Some(after)) if !after.is_reassigning() => {
+            // A reassignment that only removes replicas may start and complete in one record.
+            let has_removed = before.replicas.iter().any(|id| !after.replicas.contains(id));
+            if before.is_reassigning() || has_removed { check_end(tp, before, after) } else { Ok(()) }
         }
+        _ => Ok(()),
     }
 }
 
@@ -91,7 +70,7 @@ mod tests {
     }
 
     fn run(end: Record) -> Result<(), String> {
-        let run = Fixture::new(ReassignmentEndsInSync).cluster();
+        let run = Fixture::new(INVARIANT).cluster();
         run.record(change(&[4, 2, 1, 3], &[4], &[1, 3], &[1, 2, 3])).record(end).verdict
     }
 
@@ -114,7 +93,7 @@ mod tests {
         if let Record::PartitionChange { leader, .. } = &mut cancellation {
             *leader = Some(None);
         }
-        let fixture = Fixture::new(ReassignmentEndsInSync).cluster();
+        let fixture = Fixture::new(INVARIANT).cluster();
         let stalled = fixture.record(change(&[1, 4, 2, 3], &[1, 4], &[2, 3], &[1]));
         assert!(stalled.record(cancellation).verdict.is_err_and(|what| what.contains("removed the leader")));
     }
@@ -122,7 +101,7 @@ mod tests {
     #[test]
     fn check_fails_when_immediate_reassignment_leaves_replica_out_of_sync() {
         let ends = |isr: &[i32]| {
-            let fixture = Fixture::new(ReassignmentEndsInSync).cluster().record(change(&[1, 2, 3], &[], &[], &[1]));
+            let fixture = Fixture::new(INVARIANT).cluster().record(change(&[1, 2, 3], &[], &[], &[1]));
             fixture.record(change(&[1, 2], &[], &[], isr)).verdict
         };
         assert!(ends(&[1, 2]).is_ok());

@@ -1,43 +1,27 @@
 //! Pure. No node acts on uncommitted metadata. A broker applies only records that a controller has already applied, and
 //! a controller response (a registration or an ISR change) reflects only applied records (KIP-631).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use metadata::event::ControllerEvent;
 use protocol::ids::MetadataOffset;
 
 /// Detects brokers and controllers that use metadata before a controller has applied it.
+pub const INVARIANT: Invariant = Invariant {
+    name: "served_metadata_is_committed",
+    description: "4: no response or image reflects metadata that is not committed and applied",
+    reliance: Reliance::Nothing,
+    holds_after_quorum_restore: false,
+    ..Invariant::stateful::<ServedMetadataIsCommitted>(&[EventKind::Replica, EventKind::Controller])
+};
+
 #[derive(Default)]
-pub struct ServedMetadataIsCommitted {
+struct ServedMetadataIsCommitted {
     /// One past the last record that any controller has applied.
     applied: MetadataOffset,
 }
 
-impl Invariant for ServedMetadataIsCommitted {
-    fn name(&self) -> &'static str {
-        "served_metadata_is_committed"
-    }
-
-    fn description(&self) -> &'static str {
-        "4: no response or image reflects metadata that is not committed and applied"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn holds_after_quorum_restore(&self) -> bool {
-        false
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER
-    }
-
+impl Check for ServedMetadataIsCommitted {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         match observed.event {
@@ -91,7 +75,7 @@ mod tests {
     fn check_fails_when_broker_applies_record_before_any_controller() {
         let applied =
             |offset| ReplicaEvent::MetadataApplied { offset: MetadataOffset(offset), record: Arc::new(Record::NoOp) };
-        let fixture = || Fixture::new(ServedMetadataIsCommitted::default()).record(Record::NoOp);
+        let fixture = || Fixture::new(INVARIANT).record(Record::NoOp);
         assert!(fixture().replica(2, applied(0)).verdict.is_ok());
         assert!(fixture().replica(2, applied(1)).verdict.is_err());
     }
@@ -104,7 +88,7 @@ mod tests {
             partition_epoch: PartitionEpoch(epoch),
             isr: set(&[1, 2]),
         };
-        let fixture = || Fixture::new(ServedMetadataIsCommitted::default()).cluster();
+        let fixture = || Fixture::new(INVARIANT).cluster();
         assert!(fixture().replica(1, committed(0)).verdict.is_ok());
         assert!(fixture().replica(1, committed(1)).verdict.is_err());
         assert!(fixture().replica(3, ReplicaEvent::Registered { broker_epoch: BrokerEpoch(5) }).verdict.is_err());
@@ -113,7 +97,7 @@ mod tests {
     #[test]
     fn check_fails_when_image_is_ahead_of_all_controllers() {
         let image = |next| ReplicaEvent::MetadataImage { next: MetadataOffset(next), digest: 0 };
-        let fixture = || Fixture::new(ServedMetadataIsCommitted::default()).record(Record::NoOp);
+        let fixture = || Fixture::new(INVARIANT).record(Record::NoOp);
         assert!(fixture().replica(2, image(1)).verdict.is_ok());
         assert!(fixture().replica(2, image(2)).verdict.is_err());
     }

@@ -2,14 +2,8 @@
 //! response names an older epoch, so four rounds per replica and leader epoch are ample
 //! (`AbstractFetcherThread.truncateOnFetchResponse`). A reassignment that never completes is detected by `settles`.
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::Ledger,
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,27 +13,21 @@ use storage::event::LogEvent;
 const ROUNDS_MAX: u32 = 4;
 
 /// Detects followers that are stuck in a truncation loop.
+pub const INVARIANT: Invariant = Invariant {
+    name: "truncation_converges",
+    description: "74: a follower finds the divergence point within four truncation rounds",
+    ..Invariant::stateful::<TruncationConverges>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct TruncationConverges {
+struct TruncationConverges {
     rounds: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, u32)>,
     /// The replicas whose log was just reset to the leader's log start offset. A reset is not a truncation round, and
     /// may repeat while records are deleted faster than they are replicated.
     reset: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
-impl Invariant for TruncationConverges {
-    fn name(&self) -> &'static str {
-        "truncation_converges"
-    }
-
-    fn description(&self) -> &'static str {
-        "74: a follower finds the divergence point within four truncation rounds"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
-    }
-
+impl Check for TruncationConverges {
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             // Reset the count on restart, because unsynced truncations may be undone.
@@ -90,7 +78,7 @@ mod tests {
             truncated_to: Offset(to),
         };
         let fixture = || {
-            let fixture = Fixture::new(TruncationConverges::default());
+            let fixture = Fixture::new(INVARIANT);
             (0..4).fold(fixture, |fixture, round| fixture.replica(2, diverged(3, 9 - round)))
         };
         assert!(fixture().replica(2, diverged(4, 5)).replica(3, diverged(3, 5)).verdict.is_ok());

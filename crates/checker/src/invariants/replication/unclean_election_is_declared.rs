@@ -1,61 +1,44 @@
 //! Pure. An elected leader is an active broker from the ISR or ELR, unless the same record declares an unclean leader
 //! election by marking the partition as recovering (KIP-966).
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeSet;
 
 /// Checks every leader election against the partition's previous ISR and ELR.
-pub struct UncleanElectionIsDeclared;
+pub const INVARIANT: Invariant = Invariant {
+    name: "unclean_election_is_declared",
+    description: "10: an elected leader is active, and is in the ISR or ELR unless the election is declared unclean",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
+};
 
-impl Invariant for UncleanElectionIsDeclared {
-    fn name(&self) -> &'static str {
-        "unclean_election_is_declared"
+fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let Some((_, record, before)) = &ledger.new_record else { return Ok(()) };
+    let Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), .. } = record else {
+        return Ok(());
+    };
+    let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+    let (Some(old), Some(new)) = (before.partition(tp), ledger.image.partition(tp)) else { return Ok(()) };
+    if !ledger.image.is_active(*leader) {
+        return Err(format!("{tp}: broker {leader} was elected although it is fenced, shutting down or unknown"));
     }
-
-    fn description(&self) -> &'static str {
-        "10: an elected leader is active, and is in the ISR or ELR unless the election is declared unclean"
+    // The record that completes a reassignment may elect a replica that it adds to the ISR: that replica was in the
+    // leader's maximal ISR.
+    let stays = |id: &&BrokerId| !old.removing_replicas.contains(id);
+    let target: BTreeSet<&BrokerId> = old.replicas.iter().filter(stays).collect();
+    let is_complete = new.replicas.iter().collect::<BTreeSet<_>>() == target;
+    let reassigned = old.is_reassigning() && !new.is_reassigning() && is_complete && new.isr.contains(leader);
+    let complete = old.isr.contains(leader) || old.elr.contains(leader) || reassigned;
+    if !complete && new.leader_recovery_state != LeaderRecoveryState::Recovering {
+        return Err(format!(
+            "{tp}: broker {leader} was elected from outside ISR {:?} and ELR {:?}, but the election was not \
+             declared unclean",
+            old.isr, old.elr
+        ));
     }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let Some((_, record, before)) = &ledger.new_record else { return Ok(()) };
-        let Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), .. } = record else {
-            return Ok(());
-        };
-        let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-        let (Some(old), Some(new)) = (before.partition(tp), ledger.image.partition(tp)) else { return Ok(()) };
-        if !ledger.image.is_active(*leader) {
-            return Err(format!("{tp}: broker {leader} was elected although it is fenced, shutting down or unknown"));
-        }
-        // The record that completes a reassignment may elect a replica that it adds to the ISR: that replica was in the
-        // leader's maximal ISR.
-        let stays = |id: &&BrokerId| !old.removing_replicas.contains(id);
-        let target: BTreeSet<&BrokerId> = old.replicas.iter().filter(stays).collect();
-        let is_complete = new.replicas.iter().collect::<BTreeSet<_>>() == target;
-        let reassigned = old.is_reassigning() && !new.is_reassigning() && is_complete && new.isr.contains(leader);
-        let complete = old.isr.contains(leader) || old.elr.contains(leader) || reassigned;
-        if !complete && new.leader_recovery_state != LeaderRecoveryState::Recovering {
-            return Err(format!(
-                "{tp}: broker {leader} was elected from outside ISR {:?} and ELR {:?}, but the election was not \
-                 declared unclean",
-                old.isr, old.elr
-            ));
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -81,7 +64,7 @@ mod tests {
 
     #[test]
     fn check_fails_on_undeclared_election_from_outside_isr() {
-        let fixture = || Fixture::new(UncleanElectionIsDeclared).cluster().record(change(Some(2), &[2], false));
+        let fixture = || Fixture::new(INVARIANT).cluster().record(change(Some(2), &[2], false));
         assert!(fixture().verdict.is_ok());
         assert!(fixture().record(change(Some(3), &[3], true)).verdict.is_ok());
         assert!(fixture().record(change(Some(3), &[3], false)).verdict.is_err());
@@ -108,7 +91,7 @@ mod tests {
             }
         };
         let reassigning = || {
-            let fixture = Fixture::new(UncleanElectionIsDeclared).cluster().record(register(4));
+            let fixture = Fixture::new(INVARIANT).cluster().record(register(4));
             fixture.record(reassign(&[4, 2, 1, 3], &[4], &[1, 3], None, &[1, 2, 3]))
         };
         assert!(reassigning().record(reassign(&[4, 2], &[], &[], Some(4), &[4, 2])).verdict.is_ok());
@@ -121,7 +104,7 @@ mod tests {
     #[test]
     fn check_fails_when_fenced_broker_is_elected() {
         let fence = Record::FenceBroker { broker_id: BrokerId(2), broker_epoch: BrokerEpoch(1) };
-        let fixture = Fixture::new(UncleanElectionIsDeclared).cluster().record(fence);
+        let fixture = Fixture::new(INVARIANT).cluster().record(fence);
         assert!(fixture.record(change(Some(2), &[2], false)).verdict.is_err());
     }
 }

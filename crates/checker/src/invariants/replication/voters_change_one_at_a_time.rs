@@ -2,42 +2,27 @@
 //! change adds or removes at most one. A controller with another directory id is another voter, so it cannot take the
 //! place of the old one in a single step: the two majorities might then share no copy of the log.
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, DirectoryId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Compares each committed voter set with its neighbour in the log.
+pub const INVARIANT: Invariant = Invariant {
+    name: "voters_change_one_at_a_time",
+    description: "5: all controllers commit the same voter changes, and each adds or removes one voter",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<VotersChangeOneAtATime>(&[EventKind::Controller, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct VotersChangeOneAtATime {
+struct VotersChangeOneAtATime {
     /// The voters, by the index of the entry that lists them.
     history: BTreeMap<u64, BTreeSet<(BrokerId, DirectoryId)>>,
 }
 
-impl Invariant for VotersChangeOneAtATime {
-    fn name(&self) -> &'static str {
-        "voters_change_one_at_a_time"
-    }
-
-    fn description(&self) -> &'static str {
-        "5: all controllers commit the same voter changes, and each adds or removes one voter"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::CONTROLLER | EventKinds::SIMULATOR
-    }
-
+impl Check for VotersChangeOneAtATime {
     fn check(&mut self, _: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let (index, voters) = match observed.event {
             AnyEvent::Controller(ControllerEvent::VotersCommitted { index, voters }) => (*index, voters),
@@ -74,7 +59,7 @@ mod tests {
                     |(id, directory): &(i32, u128)| (BrokerId(*id), DirectoryId(uuid::Uuid::from_u128(*directory)));
                 ControllerEvent::VotersCommitted { index, voters: voters.iter().map(key).collect() }
             };
-            let fixture = Fixture::new(VotersChangeOneAtATime::default());
+            let fixture = Fixture::new(INVARIANT);
             let fixture = fixture.observe(1, AnyEvent::Controller(&committed(0, &[(1, 10), (2, 20)])));
             fixture.observe(2, AnyEvent::Controller(&committed(index, after))).verdict.is_ok()
         };

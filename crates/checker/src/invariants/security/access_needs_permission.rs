@@ -7,22 +7,23 @@
 //!
 //! Source: `StandardAuthorizerData`, `KafkaApis`, `ControllerApis`; KIP-11, KIP-590, KIP-801.
 
-use crate::{
-    event::{
-        TenantEvent, TenantReply,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::{TenantEvent, TenantReply};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 use groups::record::Record as GroupRecord;
 use metadata::record::Record;
 use std::collections::BTreeSet;
 
 /// Compares each response that a tenant gets, and each change that it causes, with the reference model.
+pub const INVARIANT: Invariant = Invariant {
+    name: "access_needs_permission",
+    description: "93: a client without a permission receives no record and changes nothing",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<AccessNeedsPermission>(&[EventKind::Tenant, EventKind::Controller, EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct AccessNeedsPermission {
+struct AccessNeedsPermission {
     /// The requests that have changed the metadata or committed an offset.
     performed: BTreeSet<u64>,
 }
@@ -47,23 +48,7 @@ fn committed_offset(event: AnyEvent<'_>) -> Option<u64> {
     })
 }
 
-impl Invariant for AccessNeedsPermission {
-    fn name(&self) -> &'static str {
-        "access_needs_permission"
-    }
-
-    fn description(&self) -> &'static str {
-        "93: a client without a permission receives no record and changes nothing"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::TENANT | EventKinds::CONTROLLER | EventKinds::REPLICA
-    }
-
+impl Check for AccessNeedsPermission {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let changed = ledger.new_record.as_ref().and_then(|(_, record, _)| request_id(record));
         let changed = changed.or_else(|| committed_offset(observed.event));
@@ -106,8 +91,8 @@ mod tests {
     };
     use storage::event::AppendOrigin;
 
-    fn granted() -> Fixture<AccessNeedsPermission> {
-        let fixture = Fixture::new(AccessNeedsPermission::default()).append(1, 0, 0, 0, AppendOrigin::Leader);
+    fn granted() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 0, AppendOrigin::Leader);
         fixture.broker_applies(Record::AccessControlEntry { acl: read_acl() })
     }
 
@@ -117,7 +102,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_request_is_allowed_after_its_broker_applied_revocation() {
-        let fetch = |fixture: Fixture<_>| fixture.tenant("Fetch", None).tenant("Fetch", Some(TenantReply::Allowed));
+        let fetch = |fixture: Fixture| fixture.tenant("Fetch", None).tenant("Fetch", Some(TenantReply::Allowed));
         assert!(fetch(granted()).verdict.is_ok());
         assert!(fetch(granted().record(revocation())).verdict.is_ok(), "only the controller has applied it");
         assert!(fetch(granted().broker_applies(revocation())).verdict.is_err());
@@ -148,7 +133,7 @@ mod tests {
     fn check_fails_when_request_is_allowed_without_its_second_permission() {
         let verdict = |reply| {
             let acl = allow("alice", AclOperation::Read, ResourceType::Group, "readers");
-            let fixture = Fixture::new(AccessNeedsPermission::default());
+            let fixture = Fixture::new(INVARIANT);
             let sent = fixture.broker_applies(Record::AccessControlEntry { acl }).tenant("OffsetCommit", None);
             sent.tenant("OffsetCommit", Some(reply)).verdict
         };

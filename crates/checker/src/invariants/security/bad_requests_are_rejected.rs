@@ -4,51 +4,30 @@
 //!
 //! Source: `LogValidator`, `ProduceRequest.validateRecords`, `KafkaApis.handleProduceRequest` (`Topic.isInternal`).
 
-use crate::{
-    event::{
-        ClientEvent, RawReply, RawRequest,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::{ClientEvent, RawReply, RawRequest};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use protocol::error_code::ErrorCode;
 
 /// Checks the broker's responses to the raw protocol client.
-pub struct BadRequestsAreRejected;
+pub const INVARIANT: Invariant = Invariant {
+    name: "bad_requests_are_rejected",
+    description: "80: malformed batches and client writes to internal topics are rejected, and large requests are \
+                  served",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateless(&[EventKind::Client], check)
+};
 
-impl Invariant for BadRequestsAreRejected {
-    fn name(&self) -> &'static str {
-        "bad_requests_are_rejected"
-    }
-
-    fn description(&self) -> &'static str {
-        "80: malformed batches and client writes to internal topics are rejected, and large requests are served"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::CLIENT
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Client(ClientEvent::RawReplied { at, request, reply }) = observed.event else { return Ok(()) };
-        let is_wrong = matches!(
-            (request, reply),
-            (_, RawReply::Rejected(ErrorCode::UnknownServerError))
-                | (RawRequest::Batch(_) | RawRequest::ToInternalTopic { .. }, RawReply::Accepted(_))
-                | (
-                    RawRequest::ManyGroups(_) | RawRequest::Batch(_) | RawRequest::ToInternalTopic { .. },
-                    RawReply::Closed
-                )
-        );
-        // Faults can delay responses, so a timeout is a violation only if no fault has been injected.
-        let is_wrong = is_wrong || (*reply == RawReply::TimedOut && ledger.faults.is_empty());
-        if is_wrong { Err(format!("{at}: the leader was sent {request}: {reply}")) } else { Ok(()) }
-    }
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Client(ClientEvent::RawReplied { at, request, reply }) = observed.event else { return Ok(()) };
+    let is_wrong = matches!(
+        (request, reply),
+        (_, RawReply::Rejected(ErrorCode::UnknownServerError))
+            | (RawRequest::Batch(_) | RawRequest::ToInternalTopic { .. }, RawReply::Accepted(_))
+            | (RawRequest::ManyGroups(_) | RawRequest::Batch(_) | RawRequest::ToInternalTopic { .. }, RawReply::Closed)
+    );
+    // Faults can delay responses, so a timeout is a violation only if no fault has been injected.
+    let is_wrong = is_wrong || (*reply == RawReply::TimedOut && ledger.faults.is_empty());
+    if is_wrong { Err(format!("{at}: the leader was sent {request}: {reply}")) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -62,7 +41,7 @@ mod tests {
 
     fn verdict(request: RawRequest, reply: RawReply) -> Result<(), String> {
         let at = named_partition();
-        Fixture::new(BadRequestsAreRejected).client(ClientEvent::RawReplied { at, request, reply }).verdict
+        Fixture::new(INVARIANT).client(ClientEvent::RawReplied { at, request, reply }).verdict
     }
 
     #[test]
@@ -99,7 +78,7 @@ mod tests {
         };
         let fault =
             ClusterEvent::FaultBegan { id: 1, kind: "kill", what: String::new(), impairs: Impairment::Nodes(vec![1]) };
-        assert!(Fixture::new(BadRequestsAreRejected).client(timed_out()).verdict.is_err());
-        assert!(Fixture::new(BadRequestsAreRejected).inject(fault).client(timed_out()).verdict.is_ok());
+        assert!(Fixture::new(INVARIANT).client(timed_out()).verdict.is_err());
+        assert!(Fixture::new(INVARIANT).inject(fault).client(timed_out()).verdict.is_ok());
     }
 }

@@ -4,51 +4,32 @@
 //!
 //! Source: `StandardAuthorizerData`; KIP-801 (a broker serves clients only once it has loaded the ACLs).
 
-use crate::{
-    event::{
-        TenantEvent, TenantReply,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::event::{TenantEvent, TenantReply};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 
 /// Compares each denial that a tenant gets with the reference model.
-pub struct DenialsAreJustified;
+pub const INVARIANT: Invariant = Invariant {
+    name: "denials_are_justified",
+    description: "94: a client that has the permission is not denied",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateless(&[EventKind::Tenant], check)
+};
 
-impl Invariant for DenialsAreJustified {
-    fn name(&self) -> &'static str {
-        "denials_are_justified"
-    }
-
-    fn description(&self) -> &'static str {
-        "94: a client that has the permission is not denied"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::TENANT
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Tenant(TenantEvent { request, reply }) = observed.event else { return Ok(()) };
-        let Some(sent) = ledger.access.request(request.id) else { return Ok(()) };
-        let denial = match reply {
-            Some(TenantReply::Denied) if !ledger.access.may_deny(sent) => "was denied".to_owned(),
-            Some(TenantReply::Listed(names)) => {
-                let mut omitted = ledger.image.topics().filter(|topic| names.iter().all(|name| **name != *topic.name));
-                let Some(topic) = omitted.find(|topic| ledger.access.must_list(sent, &topic.name)) else {
-                    return Ok(());
-                };
-                format!("omitted '{}'", topic.name)
-            }
-            _ => return Ok(()),
-        };
-        Err(format!("{request} {denial}, but the user had the permission throughout the request"))
-    }
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Tenant(TenantEvent { request, reply }) = observed.event else { return Ok(()) };
+    let Some(sent) = ledger.access.request(request.id) else { return Ok(()) };
+    let denial = match reply {
+        Some(TenantReply::Denied) if !ledger.access.may_deny(sent) => "was denied".to_owned(),
+        Some(TenantReply::Listed(names)) => {
+            let mut omitted = ledger.image.topics().filter(|topic| names.iter().all(|name| **name != *topic.name));
+            let Some(topic) = omitted.find(|topic| ledger.access.must_list(sent, &topic.name)) else {
+                return Ok(());
+            };
+            format!("omitted '{}'", topic.name)
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("{request} {denial}, but the user had the permission throughout the request"))
 }
 
 #[cfg(test)]
@@ -60,9 +41,8 @@ mod tests {
     #[test]
     fn check_fails_when_broker_denies_request_after_it_applied_permission() {
         let grant = || Record::AccessControlEntry { acl: read_acl() };
-        let denied =
-            |fixture: Fixture<_>, api| fixture.tenant(api, None).tenant(api, Some(TenantReply::Denied)).verdict;
-        let new = || Fixture::new(DenialsAreJustified);
+        let denied = |fixture: Fixture, api| fixture.tenant(api, None).tenant(api, Some(TenantReply::Denied)).verdict;
+        let new = || Fixture::new(INVARIANT);
         assert!(denied(new().record(grant()), "Fetch").is_ok(), "only the controller has applied it");
         assert!(denied(new().broker_applies(grant()), "Produce").is_ok());
         assert!(denied(new().broker_applies(grant()), "Fetch").is_err());
@@ -73,7 +53,7 @@ mod tests {
     fn check_fails_when_list_omits_topic_that_user_may_describe() {
         let verdict = |names| {
             let topic = Record::Topic { name: "orders".into(), topic_id: orders().topic_id };
-            let created = Fixture::new(DenialsAreJustified).broker_applies(topic);
+            let created = Fixture::new(INVARIANT).broker_applies(topic);
             let granted = created.broker_applies(Record::AccessControlEntry { acl: read_acl() });
             let sent = granted.tenant("Metadata of all topics", None);
             sent.tenant("Metadata of all topics", Some(TenantReply::Listed(names))).verdict

@@ -10,15 +10,9 @@
 //! client has seen. After the final drain, only an indeterminate tombstone explains a key without records, because the
 //! drain would have read any other record. That tombstone also needs a later unseen offset.
 
-use crate::{
-    event::{
-        ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance, RunEnd},
-    ledger::{Exemption, Ledger, Visibility},
-};
-use history::outcomes::RecordRemoval;
+use crate::event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Reliance, RunEnd};
+use crate::ledger::{Exemption, Visibility};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,8 +55,21 @@ impl PartitionHistory {
 }
 
 /// Checks each compaction pass, and the final drain, against the keyed records in the client history.
+pub const INVARIANT: Invariant = Invariant {
+    name: "compaction_keeps_latest_value",
+    description: "63, 65: compaction keeps each key's latest record and unexpired tombstones, and resurrects no value",
+    reliance: Reliance::ReplicaState,
+    in_history: InHistory::WithoutDeletion,
+    ..Invariant::stateful::<CompactionKeepsLatestValue>(&[
+        EventKind::Log,
+        EventKind::Client,
+        EventKind::Replica,
+        EventKind::Controller,
+    ])
+};
+
 #[derive(Default)]
-pub struct CompactionKeepsLatestValue {
+struct CompactionKeepsLatestValue {
     /// The key and the send time, in nanoseconds, of each keyed record.
     keys: BTreeMap<RecordTag, (RecordKey, u64)>,
     partitions: BTreeMap<NamedPartition, PartitionHistory>,
@@ -72,27 +79,7 @@ pub struct CompactionKeepsLatestValue {
     compacted: BTreeSet<TopicId>,
 }
 
-impl Invariant for CompactionKeepsLatestValue {
-    fn name(&self) -> &'static str {
-        "compaction_keeps_latest_value"
-    }
-
-    fn description(&self) -> &'static str {
-        "63, 65: compaction keeps each key's latest record and unexpired tombstones, and resurrects no value"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn holds_in_history(&self, removal: RecordRemoval) -> bool {
-        removal != RecordRemoval::Deletion
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::CLIENT | EventKinds::REPLICA | EventKinds::CONTROLLER
-    }
-
+impl Check for CompactionKeepsLatestValue {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         self.config_changed(ledger);
         match observed.event {
@@ -305,20 +292,18 @@ mod tests {
 
     /// Sends records of one key, given as operation number and tombstone flag. Each is acknowledged at the offset of
     /// its index.
-    fn fixture(operations: &[(u64, bool)]) -> Fixture<CompactionKeepsLatestValue> {
+    fn fixture(operations: &[(u64, bool)]) -> Fixture {
         written("compact", operations)
     }
 
     /// Sends the records to a topic with this `cleanup.policy`.
-    fn written(cleanup_policy: &str, operations: &[(u64, bool)]) -> Fixture<CompactionKeepsLatestValue> {
+    fn written(cleanup_policy: &str, operations: &[(u64, bool)]) -> Fixture {
         let config = |name: &str, value: &str| Record::Config {
             resource: ConfigResource::Topic("orders".into()),
             name: name.into(),
             value: Some(value.into()),
         };
-        let fixture = Fixture::new(CompactionKeepsLatestValue::default())
-            .cluster()
-            .record(config("delete.retention.ms", "20000"));
+        let fixture = Fixture::new(INVARIANT).cluster().record(config("delete.retention.ms", "20000"));
         let fixture = fixture.record(config("cleanup.policy", cleanup_policy));
         let fixture =
             (0..6).fold(fixture, |fixture, at| fixture.append(1, at, 1, 9, storage::event::AppendOrigin::Leader));
@@ -330,7 +315,7 @@ mod tests {
         })
     }
 
-    fn compact(fixture: Fixture<CompactionKeepsLatestValue>, to: i64, removed: &[i64]) -> Result<(), String> {
+    fn compact(fixture: Fixture, to: i64, removed: &[i64]) -> Result<(), String> {
         let removed = removed.iter().copied().map(Offset).collect();
         let batch = CleanedBatch { base_offset: Offset(0), last_offset: Offset(0), crc: None, removed };
         let batches = vec![batch];
@@ -354,7 +339,7 @@ mod tests {
         let removes = |result, offset| {
             let resource = ConfigResource::Topic("orders".into());
             let config = Record::Config { resource, name: "cleanup.policy".into(), value: Some("compact".into()) };
-            let fixture = Fixture::new(CompactionKeepsLatestValue::default()).cluster().record(config);
+            let fixture = Fixture::new(INVARIANT).cluster().record(config);
             let fixture = fixture.data(producer(1, 0)).data(producer(2, 0));
             let fixture = fixture.marker(producer(1, 0), TransactionResult::Commit).marker(producer(2, 0), result);
             let keyed = Some(RecordKey { key: 7, is_tombstone: false });
@@ -374,10 +359,7 @@ mod tests {
     }
 
     /// Sends a record of the same key whose result stays indeterminate.
-    fn indeterminate(
-        fixture: Fixture<CompactionKeepsLatestValue>,
-        is_tombstone: bool,
-    ) -> Fixture<CompactionKeepsLatestValue> {
+    fn indeterminate(fixture: Fixture, is_tombstone: bool) -> Fixture {
         let keyed = Some(RecordKey { key: 7, is_tombstone });
         fixture.client(ClientEvent::SendInvoked { to: named_partition(), tag: tag(3), safe: true, keyed })
     }
@@ -436,7 +418,7 @@ mod tests {
         let drained = RunEnd { drained: true, ..RunEnd::default() };
         let read = |operations: &[(u64, bool)], read: &[i64]| {
             let read_at =
-                |fixture: Fixture<_>, at: &i64| fixture.polled(operations[*at as usize].0, *at, ClientEvent::DRAIN);
+                |fixture: Fixture, at: &i64| fixture.polled(operations[*at as usize].0, *at, ClientEvent::DRAIN);
             read.iter().fold(fixture(operations), read_at).end(&drained)
         };
         let values = [(1, false), (2, false)];

@@ -10,14 +10,9 @@
 //! Exemption: the replica had the tombstone or marker, and lost it in a power loss or a restore from backup. Its
 //! future replica then copies the same records.
 
-use crate::{
-    event::{
-        ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
-};
+use crate::event::{ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Exemption;
 use broker_event::{DirectoryAction, ReplicaEvent};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,8 +36,20 @@ struct KeyHistory {
 }
 
 /// Checks the offsets that each copy of a compacted log skips.
+pub const INVARIANT: Invariant = Invariant {
+    name: "copies_miss_no_deletion",
+    description: "132: a copy of a compacted log gets the tombstone or marker of each record that it has",
+    reliance: Reliance::Partition,
+    ..Invariant::stateful::<CopiesMissNoDeletion>(&[
+        EventKind::Log,
+        EventKind::Replica,
+        EventKind::Client,
+        EventKind::Simulator,
+    ])
+};
+
 #[derive(Default)]
-pub struct CopiesMissNoDeletion {
+struct CopiesMissNoDeletion {
     /// The logs by broker and partition, and by whether they are future replicas.
     logs: BTreeMap<(BrokerId, TopicPartition, bool), HeldLog>,
     /// The key of each record whose idempotent send has no result yet.
@@ -158,23 +165,7 @@ impl CopiesMissNoDeletion {
     }
 }
 
-impl Invariant for CopiesMissNoDeletion {
-    fn name(&self) -> &'static str {
-        "copies_miss_no_deletion"
-    }
-
-    fn description(&self) -> &'static str {
-        "132: a copy of a compacted log gets the tombstone or marker of each record that it has"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Partition
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA | EventKinds::CLIENT | EventKinds::SIMULATOR
-    }
-
+impl Check for CopiesMissNoDeletion {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         match observed.event {
@@ -205,8 +196,8 @@ mod tests {
     use storage::event::{AppendOrigin, BatchKind};
 
     /// Broker 1 has removed a value at offset 0 and its tombstone at offset 1, and has another record at offset 2.
-    fn expired_tombstone(safe: bool) -> Fixture<CopiesMissNoDeletion> {
-        let mut fixture = Fixture::new(CopiesMissNoDeletion::default()).cluster().lead(1, 0, 0);
+    fn expired_tombstone(safe: bool) -> Fixture {
+        let mut fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0);
         for (offset, key, is_tombstone) in [(0, 5, false), (1, 5, true), (2, 6, false)] {
             let (tag, keyed) = (tag(offset as u64), Some(RecordKey { key, is_tombstone }));
             fixture = fixture.client(ClientEvent::SendInvoked { to: named_partition(), tag, safe, keyed });
@@ -219,7 +210,7 @@ mod tests {
     }
 
     fn copies(is_idempotent: bool, offsets: &[i64]) -> Result<(), String> {
-        let append = |fixture: Fixture<_>, offset: &i64| fixture.append(2, *offset, 0, 7, AppendOrigin::Follower);
+        let append = |fixture: Fixture, offset: &i64| fixture.append(2, *offset, 0, 7, AppendOrigin::Follower);
         offsets.iter().fold(expired_tombstone(is_idempotent), append).verdict
     }
 
@@ -236,7 +227,7 @@ mod tests {
                 source.iter().fold(expired_tombstone(true), |it, at| it.append(2, *at, 0, 7, AppendOrigin::Follower));
             let replicas = &mut fixture.ledger.nodes.get_mut(&BrokerId(2)).expect("broker 2 runs").replicas;
             replicas.get_mut(&orders()).expect("broker 2 has appended").lost_below = Offset(lost_below);
-            let copy = |fixture: Fixture<_>, at| {
+            let copy = |fixture: Fixture, at| {
                 let event = LogEvent::Appended {
                     partition: orders(),
                     base_offset: Offset(at),

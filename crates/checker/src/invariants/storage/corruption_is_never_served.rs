@@ -7,14 +7,9 @@
 //! that it then overwrote, which yields a mix of two batches. The exemption does not apply if the log of any such
 //! leader was corrupted.
 
-use crate::{
-    event::{
-        ClientEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
-};
+use crate::event::ClientEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,8 +19,15 @@ use storage::event::LogEvent;
 const IN_FLIGHT_MAX: u64 = 30_000_000_000;
 
 /// Detects corrupt batches that reach a consumer or a follower.
+pub const INVARIANT: Invariant = Invariant {
+    name: "corruption_is_never_served",
+    description: "68: a broker detects on-disk corruption and never sends it to a client or follower",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<CorruptionIsNeverServed>(&[EventKind::Log, EventKind::Replica, EventKind::Client])
+};
+
 #[derive(Default)]
-pub struct CorruptionIsNeverServed {
+struct CorruptionIsNeverServed {
     /// The replicas that have ever been the leader of their partition.
     led: BTreeSet<(BrokerId, TopicPartition)>,
     /// The time at which any of those replicas last truncated its log, in nanoseconds.
@@ -41,23 +43,7 @@ impl CorruptionIsNeverServed {
     }
 }
 
-impl Invariant for CorruptionIsNeverServed {
-    fn name(&self) -> &'static str {
-        "corruption_is_never_served"
-    }
-
-    fn description(&self) -> &'static str {
-        "68: a broker detects on-disk corruption and never sends it to a client or follower"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA | EventKinds::CLIENT
-    }
-
+impl Check for CorruptionIsNeverServed {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let (partition, receiver) = match observed.event {
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
@@ -98,8 +84,8 @@ mod tests {
     };
     use protocol::ids::Offset;
 
-    fn corrupted() -> Fixture<CorruptionIsNeverServed> {
-        let fixture = Fixture::new(CorruptionIsNeverServed::default()).cluster();
+    fn corrupted() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(4) })
     }
 
@@ -107,7 +93,7 @@ mod tests {
     fn check_fails_when_follower_receives_corrupt_batch() {
         let event = || ReplicaEvent::CorruptBatch { partition: orders() };
         assert!(corrupted().replica(2, event()).verdict.is_err());
-        let intact = || Fixture::new(CorruptionIsNeverServed::default()).cluster();
+        let intact = || Fixture::new(INVARIANT).cluster();
         assert!(intact().replica(2, event()).verdict.is_err(), "no disk is corrupt, and no log was truncated");
         assert!(intact().lead(1, 1, 0).truncate(1, 1, 0).replica(2, event()).verdict.is_ok());
         assert!(intact().truncate(3, 1, 0).replica(2, event()).verdict.is_err(), "broker 3 never led");
@@ -116,11 +102,7 @@ mod tests {
     #[test]
     fn check_fails_despite_truncation_when_former_leader_is_corrupt() {
         let sent = |corrupt_broker| {
-            let fixture = Fixture::new(CorruptionIsNeverServed::default())
-                .cluster()
-                .lead(1, 1, 0)
-                .lead(2, 2, 0)
-                .truncate(1, 5, 4);
+            let fixture = Fixture::new(INVARIANT).cluster().lead(1, 1, 0).lead(2, 2, 0).truncate(1, 5, 4);
             let fixture = fixture.inject(ClusterEvent::Corrupted {
                 broker: corrupt_broker,
                 partition: orders(),
@@ -136,6 +118,6 @@ mod tests {
     fn check_fails_when_consumer_receives_corrupt_batch() {
         let event = || ClientEvent::PolledCorrupt { from: named_partition(), offset: Offset(4) };
         assert!(corrupted().client(event()).verdict.is_err());
-        assert!(Fixture::new(CorruptionIsNeverServed::default()).cluster().client(event()).verdict.is_err());
+        assert!(Fixture::new(INVARIANT).cluster().client(event()).verdict.is_err());
     }
 }

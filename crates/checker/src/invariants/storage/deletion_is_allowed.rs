@@ -6,14 +6,9 @@
 //! - When DeleteRecords is acknowledged, every replica that stayed in the ISR has applied it, and no replica that was
 //!   live at the time later becomes leader with the deleted records.
 
-use crate::{
-    event::{
-        ClientEvent, ClusterEvent, RecordTag,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
-};
+use crate::event::{ClientEvent, ClusterEvent, RecordTag};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -25,8 +20,21 @@ use storage::event::LogEvent;
 const IN_FLIGHT_MAX: u64 = 40_000_000_000;
 
 /// Checks every change of a log start offset against retention and DeleteRecords requests.
+pub const INVARIANT: Invariant = Invariant {
+    name: "deletion_is_allowed",
+    description: "62: only committed records are deleted, by retention or on request, and they stay deleted",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<DeletionIsAllowed>(&[
+        EventKind::Log,
+        EventKind::Replica,
+        EventKind::Controller,
+        EventKind::Client,
+        EventKind::Simulator,
+    ])
+};
+
 #[derive(Default)]
-pub struct DeletionIsAllowed {
+struct DeletionIsAllowed {
     /// The highest offset that DeleteRecords has requested for each partition.
     requested: BTreeMap<TopicPartition, Offset>,
     /// The time until which a request to delete all committed records may still take effect, in nanoseconds.
@@ -297,23 +305,7 @@ fn awaited(ledger: &Ledger, tp: TopicPartition) -> Option<PendingDeletion> {
     is_up_to_date.then_some(PendingDeletion { leader_epoch: state.leader_epoch, in_sync })
 }
 
-impl Invariant for DeletionIsAllowed {
-    fn name(&self) -> &'static str {
-        "deletion_is_allowed"
-    }
-
-    fn description(&self) -> &'static str {
-        "62: only committed records are deleted, by retention or on request, and they stay deleted"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::CLIENT | EventKinds::SIMULATOR
-    }
-
+impl Check for DeletionIsAllowed {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         self.config_changed(ledger);
@@ -398,13 +390,13 @@ mod tests {
     }
 
     /// Three records, of which two are committed.
-    fn three_records() -> Fixture<DeletionIsAllowed> {
-        let fixture = Fixture::new(DeletionIsAllowed::default()).cluster();
+    fn three_records() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
         fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2])
     }
 
-    fn requested(before: Option<i64>) -> Fixture<DeletionIsAllowed> {
+    fn requested(before: Option<i64>) -> Fixture {
         three_records().client(ClientEvent::DeletionInvoked { tp: orders_name(), before: before.map(Offset) })
     }
 
@@ -428,18 +420,17 @@ mod tests {
     }
 
     /// Deletion is requested while all brokers have current metadata, and broker 1 applies it.
-    fn awaited() -> Fixture<DeletionIsAllowed> {
+    fn awaited() -> Fixture {
         let fixture = three_records();
         let next = fixture.ledger.image.offset();
-        let catch_up =
-            |fixture: Fixture<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
+        let catch_up = |fixture: Fixture, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
         let fixture = (1..=3).fold(fixture, catch_up);
         fixture.client(ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(2)) }).log(1, to(2))
     }
 
     #[test]
     fn check_fails_when_deletion_is_acknowledged_before_isr_member_applies_it() {
-        let acknowledge = |fixture: Fixture<_>| {
+        let acknowledge = |fixture: Fixture| {
             fixture.client(ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) }).verdict
         };
         assert!(acknowledge(awaited().log(2, to(2)).log(3, to(2))).is_ok());
@@ -448,8 +439,7 @@ mod tests {
         let retry = ClientEvent::DeletionInvoked { tp: orders_name(), before: Some(Offset(2)) };
         let again = awaited().log(2, to(2)).record(in_sync(&[1, 2])).record(in_sync(&[1, 2, 3]));
         let next = again.ledger.image.offset();
-        let catch_up =
-            |fixture: Fixture<_>, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
+        let catch_up = |fixture: Fixture, id| fixture.replica(id, ReplicaEvent::MetadataSnapshot { next, digest: 0 });
         let again = (1..=3).fold(again, catch_up).client(out_of_range).client(retry);
         assert!(acknowledge(again).is_err());
         // A replica that left the ISR in between may rejoin with its old log start offset.
@@ -513,7 +503,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_log_is_reset_past_undeleted_records() {
-        let begins = |fixture: Fixture<_>| fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(2) });
+        let begins = |fixture: Fixture| fixture.log(2, LogEvent::Restarted { partition: orders(), at: Offset(2) });
         assert!(begins(requested(Some(2)).log(1, to(2))).verdict.is_ok());
         assert!(begins(requested(Some(2)).log(1, to(1))).verdict.is_err());
     }

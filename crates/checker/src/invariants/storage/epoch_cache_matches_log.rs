@@ -2,18 +2,22 @@
 //! log. At most one more entry may start at the log end offset, for a leader that has not appended yet, and not if the
 //! log was just truncated there (`LeaderEpochFileCache`).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, CompactionHistory, Ledger, Replica},
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::{Batch, CompactionHistory, Replica};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
 /// Compares each log's leader epoch cache with its batches.
+pub const INVARIANT: Invariant = Invariant {
+    name: "epoch_cache_matches_log",
+    description: "19: a log's leader epoch cache matches its batches",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<EpochCacheMatchesLog>(&[EventKind::Log])
+};
+
 #[derive(Default)]
-pub struct EpochCacheMatchesLog {
+struct EpochCacheMatchesLog {
     /// The truncation offset of each log that has not reported its epochs since the truncation.
     truncated: BTreeMap<(BrokerId, TopicPartition), Offset>,
 }
@@ -55,23 +59,7 @@ fn adjust_for_compaction(
     expected.dedup_by_key(|(epoch, _)| *epoch);
 }
 
-impl Invariant for EpochCacheMatchesLog {
-    fn name(&self) -> &'static str {
-        "epoch_cache_matches_log"
-    }
-
-    fn description(&self) -> &'static str {
-        "19: a log's leader epoch cache matches its batches"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG
-    }
-
+impl Check for EpochCacheMatchesLog {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let (partition, entries) = match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
@@ -132,22 +120,17 @@ mod tests {
     use storage::{EpochEntry, event::AppendOrigin};
 
     fn verdict(cached: &[(i32, i64)]) -> Result<(), String> {
-        let fixture = Fixture::new(EpochCacheMatchesLog::default()).append(1, 0, 2, 9, AppendOrigin::Leader).append(
-            1,
-            1,
-            2,
-            9,
-            AppendOrigin::Leader,
-        );
+        let fixture =
+            Fixture::new(INVARIANT).append(1, 0, 2, 9, AppendOrigin::Leader).append(1, 1, 2, 9, AppendOrigin::Leader);
         let fixture = fixture.append(1, 2, 5, 9, AppendOrigin::Leader);
         check_epochs(fixture, cached)
     }
 
-    fn check_epochs(fixture: Fixture<EpochCacheMatchesLog>, cached: &[(i32, i64)]) -> Result<(), String> {
+    fn check_epochs(fixture: Fixture, cached: &[(i32, i64)]) -> Result<(), String> {
         report_epochs(fixture, cached).verdict
     }
 
-    fn report_epochs(fixture: Fixture<EpochCacheMatchesLog>, cached: &[(i32, i64)]) -> Fixture<EpochCacheMatchesLog> {
+    fn report_epochs(fixture: Fixture, cached: &[(i32, i64)]) -> Fixture {
         let entry = |(epoch, start): &(i32, i64)| EpochEntry {
             leader_epoch: LeaderEpoch(*epoch),
             start_offset: Offset(*start),
@@ -159,7 +142,7 @@ mod tests {
     #[test]
     fn check_allows_later_epoch_start_only_when_first_batches_are_compacted() {
         let cleaned = |removed: &[i64]| {
-            let fixture = Fixture::new(EpochCacheMatchesLog::default()).append(1, 0, 2, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 2, 9, AppendOrigin::Leader);
             let fixture = fixture.append(1, 1, 2, 9, AppendOrigin::Leader).append(1, 2, 5, 9, AppendOrigin::Leader);
             let batch = |at: &i64| storage::event::CleanedBatch {
                 base_offset: Offset(*at),
@@ -180,7 +163,7 @@ mod tests {
     #[test]
     fn check_fails_when_cache_keeps_truncated_epoch() {
         let truncated = || {
-            let fixture = Fixture::new(EpochCacheMatchesLog::default()).append(1, 0, 2, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 2, 9, AppendOrigin::Leader);
             let fixture = fixture.append(1, 1, 5, 9, AppendOrigin::Leader);
             fixture.log(1, LogEvent::Truncated { partition: orders(), to: Offset(1), from: Offset(2) })
         };
@@ -197,7 +180,7 @@ mod tests {
             truncated_bytes: 0,
         };
         let fixture = |to| {
-            let fixture = Fixture::new(EpochCacheMatchesLog::default()).append(1, 0, 2, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 2, 9, AppendOrigin::Leader);
             let fixture =
                 fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(to), kept_bytes: 0 });
             check_epochs(fixture.log(1, opened.clone()), &[])
@@ -209,7 +192,7 @@ mod tests {
     #[test]
     fn check_lowers_log_start_when_log_is_truncated_below_it() {
         let truncated = || {
-            let fixture = Fixture::new(EpochCacheMatchesLog::default()).append(1, 0, 2, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 2, 9, AppendOrigin::Leader);
             let fixture = fixture.append(1, 1, 2, 9, AppendOrigin::Leader);
             let fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
             let fixture = fixture.log(1, LogEvent::Truncated { partition: orders(), to: Offset(0), from: Offset(2) });

@@ -2,39 +2,26 @@
 //! reopened. The contents of the device are unknown, and a later successful fsync does not cover the dropped pages
 //! (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::observe::Event;
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 /// Detects appends and fsyncs on a log that has had an I/O error.
+pub const INVARIANT: Invariant = Invariant {
+    name: "failure_is_final",
+    description: "69: after a failed write or sync, a log accepts no appends or syncs until it is reopened",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<FailureIsFinal>(&[EventKind::Log])
+};
+
 #[derive(Default)]
-pub struct FailureIsFinal {
+struct FailureIsFinal {
     failed: BTreeSet<(BrokerId, TopicPartition)>,
 }
 
-impl Invariant for FailureIsFinal {
-    fn name(&self) -> &'static str {
-        "failure_is_final"
-    }
-
-    fn description(&self) -> &'static str {
-        "69: after a failed write or sync, a log accepts no appends or syncs until it is reopened"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG
-    }
-
+impl Check for FailureIsFinal {
     fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Log(event) = observed.event else { return Ok(()) };
         let broker = observed.broker;
@@ -65,8 +52,8 @@ mod tests {
     use protocol::ids::Offset;
     use storage::event::AppendOrigin;
 
-    fn failed() -> Fixture<FailureIsFinal> {
-        let fixture = Fixture::new(FailureIsFinal::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+    fn failed() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
         fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(1) })
     }
 

@@ -1,22 +1,22 @@
 //! Pure. With `flush.messages=1`, a record is synced to the leader's disk before any consumer reads it
 //! (`UnifiedLog.append` flushes before it returns, and the high watermark advances past the record after that).
 
-use crate::{
-    event::{
-        ClientEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::Invariant,
-    ledger::Ledger,
-};
+use crate::event::ClientEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Detects reads of unsynced records from topics with `flush.messages=1`.
+pub const INVARIANT: Invariant = Invariant {
+    name: "flushed_before_visible",
+    description: "79: with flush.messages=1, consumers read only records that are synced to disk",
+    ..Invariant::stateful::<FlushedBeforeVisible>(&[EventKind::Replica, EventKind::Controller, EventKind::Client])
+};
+
 #[derive(Default)]
-pub struct FlushedBeforeVisible {
+struct FlushedBeforeVisible {
     /// The topics that have had `flush.messages=1` since before their first committed record.
     flushing_topics: BTreeSet<TopicId>,
     /// The broker that most recently became leader of each partition. Restored metadata may name a much older leader.
@@ -43,19 +43,7 @@ impl FlushedBeforeVisible {
     }
 }
 
-impl Invariant for FlushedBeforeVisible {
-    fn name(&self) -> &'static str {
-        "flushed_before_visible"
-    }
-
-    fn description(&self) -> &'static str {
-        "79: with flush.messages=1, consumers read only records that are synced to disk"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::CLIENT
-    }
-
+impl Check for FlushedBeforeVisible {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         self.config_changed(ledger);
         let synced_on = |broker, tp| ledger.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.synced);
@@ -98,7 +86,7 @@ mod tests {
     #[test]
     fn check_fails_when_consumer_reads_unflushed_record_with_flush_messages_1() {
         let reads = |interval: &str, flushed| {
-            let fixture = Fixture::new(FlushedBeforeVisible::default()).cluster();
+            let fixture = Fixture::new(INVARIANT).cluster();
             let resource = ConfigResource::Topic("orders".into());
             let flush = Record::Config { resource, name: "flush.messages".into(), value: Some(interval.into()) };
             let fixture = fixture.record(flush).append(1, 0, 0, 7, AppendOrigin::Leader);
@@ -115,7 +103,7 @@ mod tests {
         let reads = |flushed| {
             let resource = ConfigResource::Topic("orders".into());
             let flush = Record::Config { resource, name: "flush.messages".into(), value: Some("1".into()) };
-            let fixture = Fixture::new(FlushedBeforeVisible::default()).cluster().record(flush).lead(1, 0, 0);
+            let fixture = Fixture::new(INVARIANT).cluster().record(flush).lead(1, 0, 0);
             let fixture = fixture.append(1, 0, 0, 7, AppendOrigin::Leader);
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(flushed) });
             let mut fixture = fixture.high_watermark(1, 0, 1, &[1], &[1]);

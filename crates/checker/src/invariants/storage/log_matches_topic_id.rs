@@ -1,18 +1,21 @@
 //! Pure. Topic recreation: a log that is opened for a topic holds only records that were written under that topic id,
 //! and none from an earlier topic of the same name (KAFKA-14616).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 /// Detects logs that are opened with records of another topic.
+pub const INVARIANT: Invariant = Invariant {
+    name: "log_matches_topic_id",
+    description: "24: a log holds only records of its topic id, never those of an earlier topic of the same name",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<LogMatchesTopicId>(&[EventKind::Log])
+};
+
 #[derive(Default)]
-pub struct LogMatchesTopicId {
+struct LogMatchesTopicId {
     /// The replicas that were ever opened or written to.
     known: BTreeSet<(BrokerId, TopicPartition)>,
 }
@@ -22,23 +25,7 @@ fn is_written(ledger: &Ledger, (tp, at, epoch, crc): (TopicPartition, Offset, Le
     ledger.first_written_crc(tp, epoch, at) == Some(ledger.written_crc(tp, at, crc))
 }
 
-impl Invariant for LogMatchesTopicId {
-    fn name(&self) -> &'static str {
-        "log_matches_topic_id"
-    }
-
-    fn description(&self) -> &'static str {
-        "24: a log holds only records of its topic id, never those of an earlier topic of the same name"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG
-    }
-
+impl Check for LogMatchesTopicId {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         match observed.event {
@@ -93,7 +80,7 @@ mod tests {
 
     #[test]
     fn check_fails_when_new_replica_opens_non_empty_log() {
-        let fixture = || Fixture::new(LogMatchesTopicId::default()).append(2, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = || Fixture::new(INVARIANT).append(2, 0, 0, 9, AppendOrigin::Leader);
         assert!(fixture().log(1, opened(0)).verdict.is_ok());
         assert!(fixture().log(1, opened(1)).verdict.is_err());
     }
@@ -111,7 +98,7 @@ mod tests {
             base_sequence: Sequence::NONE,
             kind: storage::event::BatchKind::Plain,
         };
-        let fixture = || Fixture::new(LogMatchesTopicId::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = || Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
         assert!(fixture().log(1, recovered(9)).verdict.is_ok());
         assert!(fixture().log(1, recovered(8)).verdict.is_err());
         // The batch's base offset is corrupt.

@@ -5,14 +5,9 @@
 //! than its throttle allows. A Produce request may fail only if the last step of the move has stalled.
 
 use super::calm::Calm;
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Exemption;
 use broker_event::{DirectoryAction, ReplicaEvent};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeMap;
@@ -26,8 +21,15 @@ const STALL_MIN_NS: u64 = 5_000_000_000;
 const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
 /// Detects moves that are given up, do not end, or fail Produce requests.
+pub const INVARIANT: Invariant = Invariant {
+    name: "moves_complete_unnoticed",
+    description: "130: a move between log directories completes, and fails no Produce request",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<MovesCompleteUnnoticed>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct MovesCompleteUnnoticed {
+struct MovesCompleteUnnoticed {
     calm: Calm,
     /// The start time of each move that must complete, in nanoseconds.
     moves: BTreeMap<(BrokerId, TopicPartition), u64>,
@@ -80,23 +82,7 @@ impl MovesCompleteUnnoticed {
     }
 }
 
-impl Invariant for MovesCompleteUnnoticed {
-    fn name(&self) -> &'static str {
-        "moves_complete_unnoticed"
-    }
-
-    fn description(&self) -> &'static str {
-        "130: a move between log directories completes, and fails no Produce request"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA | EventKinds::SIMULATOR
-    }
-
+impl Check for MovesCompleteUnnoticed {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => {
@@ -125,14 +111,12 @@ mod tests {
         invariants::fixture::{Fixture, orders},
     };
 
-    type Test = Fixture<MovesCompleteUnnoticed>;
-
-    fn act(fixture: Test, action: DirectoryAction) -> Test {
+    fn act(fixture: Fixture, action: DirectoryAction) -> Fixture {
         fixture.replica(1, ReplicaEvent::Directory { partition: orders(), action })
     }
 
-    fn moving() -> Test {
-        act(Fixture::new(MovesCompleteUnnoticed::default()).cluster(), DirectoryAction::MoveStarted)
+    fn moving() -> Fixture {
+        act(Fixture::new(INVARIANT).cluster(), DirectoryAction::MoveStarted)
     }
 
     #[test]

@@ -2,40 +2,23 @@
 //! injected into it. Re-replicating an intact replica would mask another bug, such as an incorrect epoch end offset
 //! (KIP-279).
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 
 /// Detects false reports of log corruption.
-pub struct NoFalseCorruptionReports;
+pub const INVARIANT: Invariant = Invariant {
+    name: "no_false_corruption_reports",
+    description: "68: a replica is reported as corrupt only if its data was corrupted",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for NoFalseCorruptionReports {
-    fn name(&self) -> &'static str {
-        "no_false_corruption_reports"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition }) = observed.event else { return Ok(()) };
+    if ledger.is_corrupt(observed.broker, *partition) {
+        return Ok(());
     }
-
-    fn description(&self) -> &'static str {
-        "68: a replica is reported as corrupt only if its data was corrupted"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition }) = observed.event else { return Ok(()) };
-        if ledger.is_corrupt(observed.broker, *partition) {
-            return Ok(());
-        }
-        Err(format!("{partition}: broker {} reports its replica as corrupt, but it is intact", observed.broker))
-    }
+    Err(format!("{partition}: broker {} reports its replica as corrupt, but it is intact", observed.broker))
 }
 
 #[cfg(test)]
@@ -51,7 +34,7 @@ mod tests {
     #[test]
     fn check_fails_when_intact_replica_is_reported_corrupt() {
         let reports = |broker: i32| {
-            let fixture = Fixture::new(NoFalseCorruptionReports).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
             let fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) });
             fixture.replica(broker, ReplicaEvent::CorruptionFound { partition: orders() }).verdict
         };

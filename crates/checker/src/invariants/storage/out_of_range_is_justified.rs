@@ -1,45 +1,28 @@
 //! Pure. A broker returns `OFFSET_OUT_OF_RANGE` only for an offset below its log start offset or, as leader, beyond its
 //! log end offset (KIP-392, KAFKA-9543). The error makes a consumer reset its position.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 
 /// Detects spurious `OFFSET_OUT_OF_RANGE` errors.
-pub struct OutOfRangeIsJustified;
+pub const INVARIANT: Invariant = Invariant {
+    name: "out_of_range_is_justified",
+    description: "37: OFFSET_OUT_OF_RANGE is never returned for an offset that exists",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for OutOfRangeIsJustified {
-    fn name(&self) -> &'static str {
-        "out_of_range_is_justified"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::OutOfRange { partition, offset, leading }) = observed.event else {
+        return Ok(());
+    };
+    let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
+    let (start, end) = (replica.log_start_offset, replica.log_end_offset);
+    if *offset < start || (*leading && *offset > end) {
+        return Ok(());
     }
-
-    fn description(&self) -> &'static str {
-        "37: OFFSET_OUT_OF_RANGE is never returned for an offset that exists"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::OutOfRange { partition, offset, leading }) = observed.event else {
-            return Ok(());
-        };
-        let Some(replica) = ledger.replica(observed.broker, *partition) else { return Ok(()) };
-        let (start, end) = (replica.log_start_offset, replica.log_end_offset);
-        if *offset < start || (*leading && *offset > end) {
-            return Ok(());
-        }
-        let broker = observed.broker;
-        Err(format!("{partition}: broker {broker} reports offset {offset} out of range; its log is {start} to {end}"))
-    }
+    let broker = observed.broker;
+    Err(format!("{partition}: broker {broker} reports offset {offset} out of range; its log is {start} to {end}"))
 }
 
 #[cfg(test)]
@@ -53,7 +36,7 @@ mod tests {
     fn check_fails_when_valid_offset_is_reported_out_of_range() {
         let verdict = |offset, leading| {
             let error = ReplicaEvent::OutOfRange { partition: orders(), offset: Offset(offset), leading };
-            Fixture::new(OutOfRangeIsJustified).append(1, 0, 0, 9, AppendOrigin::Leader).replica(1, error).verdict
+            Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader).replica(1, error).verdict
         };
         assert!(verdict(2, true).is_ok());
         assert!(verdict(1, true).is_err());

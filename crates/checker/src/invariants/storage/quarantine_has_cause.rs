@@ -10,14 +10,9 @@
 //! - The broker finds two logs of a partition, and the other one has every record of this one.
 
 use super::calm::Calm;
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, Ledger},
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Batch;
 use broker_event::{DirectoryAction, ReplicaEvent};
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -28,8 +23,20 @@ use storage::event::LogEvent;
 const KEPT_MAX_NS: u64 = 5_000_000_000;
 
 /// Detects data that is quarantined without a cause, or for longer than its cause lasts.
+pub const INVARIANT: Invariant = Invariant {
+    name: "quarantine_has_cause",
+    description: "131: a broker quarantines records only with a cause, and deletes them once its replica is repaired",
+    reliance: Reliance::Nothing,
+    ..Invariant::stateful::<QuarantineHasCause>(&[
+        EventKind::Log,
+        EventKind::Replica,
+        EventKind::Controller,
+        EventKind::Simulator,
+    ])
+};
+
 #[derive(Default)]
-pub struct QuarantineHasCause {
+struct QuarantineHasCause {
     calm: Calm,
     /// The partitions that have had an unclean election.
     elected_uncleanly: BTreeSet<TopicPartition>,
@@ -127,23 +134,7 @@ fn check_duplicate(ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Res
     }
 }
 
-impl Invariant for QuarantineHasCause {
-    fn name(&self) -> &'static str {
-        "quarantine_has_cause"
-    }
-
-    fn description(&self) -> &'static str {
-        "131: a broker quarantines records only with a cause, and deletes them once its replica is repaired"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::REPLICA | EventKinds::CONTROLLER | EventKinds::SIMULATOR
-    }
-
+impl Check for QuarantineHasCause {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let broker = observed.broker;
         self.metadata_changed(ledger);
@@ -179,19 +170,17 @@ mod tests {
     };
     use storage::event::AppendOrigin;
 
-    type Test = Fixture<QuarantineHasCause>;
-
     /// Broker 1 has one committed record.
-    fn with_record() -> Test {
-        let fixture = Fixture::new(QuarantineHasCause::default()).cluster().lead(1, 0, 0);
+    fn with_record() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0);
         fixture.append(1, 0, 0, 7, AppendOrigin::Leader).high_watermark(1, 0, 1, &[1], &[1])
     }
 
-    fn quarantine(fixture: Test) -> Test {
+    fn quarantine(fixture: Fixture) -> Fixture {
         fixture.replica(1, ReplicaEvent::Quarantined { partition: orders(), from: Offset::ZERO })
     }
 
-    fn act(fixture: Test, action: DirectoryAction) -> Test {
+    fn act(fixture: Fixture, action: DirectoryAction) -> Fixture {
         fixture.replica(1, ReplicaEvent::Directory { partition: orders(), action })
     }
 
@@ -207,7 +196,7 @@ mod tests {
             let corrupted = ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset::ZERO };
             quarantine(with_record().inject(corrupted)).truncate(1, 1, 0).record(in_sync(&[1, 2, 3]))
         };
-        let later = |fixture: Test| fixture.wait(10).inject(ClusterEvent::Settled).verdict;
+        let later = |fixture: Fixture| fixture.wait(10).inject(ClusterEvent::Settled).verdict;
         assert!(later(repaired()).is_err());
         assert!(later(act(repaired(), DirectoryAction::QuarantineDeleted)).is_ok());
     }

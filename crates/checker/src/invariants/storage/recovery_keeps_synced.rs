@@ -1,21 +1,24 @@
 //! Pure. Log recovery: after a crash, a log has every record that was synced to disk, and no record that it did not
 //! have before.
 
-use crate::{
-    event::{
-        ClusterEvent, DiskChange,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, Ledger, Node},
-};
+use crate::event::{ClusterEvent, DiskChange};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::{Batch, Node};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 /// Compares each recovered log with its contents before the crash.
+pub const INVARIANT: Invariant = Invariant {
+    name: "recovery_keeps_synced",
+    description: "66: log recovery keeps all synced records and adds none that were not written",
+    reliance: Reliance::Nothing,
+    precheck_kinds: &[EventKind::Log],
+    ..Invariant::stateful::<RecoveryKeepsSynced>(&[EventKind::Log, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct RecoveryKeepsSynced {
+struct RecoveryKeepsSynced {
     /// The replicas whose host lost power since they were last opened. All others had at most a process crash and must
     /// lose nothing. A process crash during recovery does not clear the entry, because the data stays lost.
     lost_power: BTreeSet<(BrokerId, TopicPartition)>,
@@ -43,27 +46,7 @@ fn recovered(ledger: &Ledger, broker: BrokerId, event: &LogEvent) -> Result<(), 
     }
 }
 
-impl Invariant for RecoveryKeepsSynced {
-    fn name(&self) -> &'static str {
-        "recovery_keeps_synced"
-    }
-
-    fn description(&self) -> &'static str {
-        "66: log recovery keeps all synced records and adds none that were not written"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::SIMULATOR
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::LOG
-    }
-
+impl Check for RecoveryKeepsSynced {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         if let AnyEvent::Log(event @ LogEvent::Recovered { .. }) = observed.event {
             return recovered(ledger, observed.broker, event);
@@ -154,11 +137,10 @@ mod tests {
     use storage::event::AppendOrigin;
 
     fn verdict(crashes: &[bool], recovered: i64) -> Result<(), String> {
-        let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
         let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
         let fixture = fixture.append(1, 1, 0, 9, AppendOrigin::Leader);
-        let crash =
-            |fixture: Fixture<_>, power: &bool| fixture.inject(ClusterEvent::Crashed { broker: 1, power: *power });
+        let crash = |fixture: Fixture, power: &bool| fixture.inject(ClusterEvent::Crashed { broker: 1, power: *power });
         let fixture = crashes.iter().fold(fixture, crash);
         let opened = LogEvent::Opened {
             partition: orders(),
@@ -172,7 +154,7 @@ mod tests {
     #[test]
     fn check_fails_when_recovered_batch_differs_from_synced_batch() {
         let recovers = |crc, synced| {
-            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
             let fixture = fixture.append(1, 1, 0, 9, AppendOrigin::Leader);
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(synced) });
             let recovered = LogEvent::Recovered {
@@ -196,7 +178,7 @@ mod tests {
     #[test]
     fn check_requires_batches_before_gap_when_truncation_fails_after_it() {
         let opens = |end| {
-            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Follower);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Follower);
             let fixture = fixture.append(1, 5, 0, 9, AppendOrigin::Follower);
             let fixture = fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(5) });
             let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
@@ -210,7 +192,7 @@ mod tests {
     #[test]
     fn check_allows_missing_last_batch_only_when_it_is_corrupt() {
         let opens = |corrupt, end| {
-            let (partition, fixture) = (orders(), Fixture::new(RecoveryKeepsSynced::default()));
+            let (partition, fixture) = (orders(), Fixture::new(INVARIANT));
             let fixture = (0..3).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
             let fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(corrupt) });
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
@@ -227,7 +209,7 @@ mod tests {
     #[test]
     fn check_fails_when_recovery_loses_start_of_log() {
         let opens = |deleted: bool| {
-            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
             let mut fixture = fixture.append(1, 1, 0, 9, AppendOrigin::Leader);
             if deleted {
                 fixture = fixture.log(1, LogEvent::StartAdvanced { partition: orders(), to: Offset(1), kept_bytes: 0 });
@@ -248,7 +230,7 @@ mod tests {
 
     #[test]
     fn check_ignores_sync_that_completes_after_log_deletion() {
-        let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
         let fixture = fixture.log(1, LogEvent::Deleted { partition: orders() });
         let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
         let opened = LogEvent::Opened {
@@ -262,7 +244,7 @@ mod tests {
 
     #[test]
     fn check_allows_empty_log_after_interrupted_reset() {
-        let fixture = || Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+        let fixture = || Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
         let opened = || LogEvent::Opened {
             partition: orders(),
             log_start_offset: Offset(0),
@@ -280,7 +262,7 @@ mod tests {
     #[test]
     fn check_fails_when_recovery_extends_past_failed_write() {
         let recovered = |end: i64| {
-            let fixture = Fixture::new(RecoveryKeepsSynced::default()).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
             let fixture = fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(3) });
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
             let (start, end) = (Offset(0), Offset(end));
@@ -312,9 +294,8 @@ mod tests {
     #[test]
     fn check_requires_synced_records_when_power_loss_undoes_log_deletion() {
         let recovers = |end| {
-            let fixture = (0..3).fold(Fixture::new(RecoveryKeepsSynced::default()), |fixture, at| {
-                fixture.append(1, at, 0, 9, AppendOrigin::Leader)
-            });
+            let fixture =
+                (0..3).fold(Fixture::new(INVARIANT), |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(2) });
             let fixture = fixture.log(1, LogEvent::Deleted { partition: orders() });
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true });

@@ -2,11 +2,8 @@
 //! before it truncates them or leaves the assignment. An operator who chose to continue without them may still want to
 //! recover them.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, Ledger},
-};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Batch;
 use broker_event::{DirectoryAction, ReplicaEvent};
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -17,8 +14,16 @@ use storage::event::LogEvent;
 type BatchIdentity = (Offset, LeaderEpoch, u32);
 
 /// Detects committed records that are removed after an unclean election without a quarantined copy.
+pub const INVARIANT: Invariant = Invariant {
+    name: "truncated_data_is_quarantined",
+    description: "87: a follower quarantines committed records that its leader is missing before it removes them",
+    reliance: Reliance::Nothing,
+    precheck_kinds: &[EventKind::Replica, EventKind::Log],
+    ..Invariant::stateful::<TruncatedDataIsQuarantined>(&[EventKind::Replica, EventKind::Log])
+};
+
 #[derive(Default)]
-pub struct TruncatedDataIsQuarantined {
+struct TruncatedDataIsQuarantined {
     /// The batches that were committed before unclean elections.
     committed: BTreeMap<TopicPartition, BTreeSet<BatchIdentity>>,
     /// The intact batches that each broker has quarantined. A repair may fetch them again, and then start over.
@@ -72,27 +77,7 @@ impl TruncatedDataIsQuarantined {
     }
 }
 
-impl Invariant for TruncatedDataIsQuarantined {
-    fn name(&self) -> &'static str {
-        "truncated_data_is_quarantined"
-    }
-
-    fn description(&self) -> &'static str {
-        "87: a follower quarantines committed records that its leader is missing before it removes them"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::LOG
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::LOG
-    }
-
+impl Check for TruncatedDataIsQuarantined {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
@@ -141,8 +126,8 @@ mod tests {
     use storage::event::{AppendOrigin, CleanedBatch};
 
     /// Brokers 1 and 3 have two committed records, and broker 2, which has one of them, is elected uncleanly.
-    fn unclean_election() -> Fixture<TruncatedDataIsQuarantined> {
-        let fixture = Fixture::new(TruncatedDataIsQuarantined::default()).cluster();
+    fn unclean_election() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         let fixture = fixture.append(1, 0, 0, 7, AppendOrigin::Leader).append(1, 1, 0, 8, AppendOrigin::Leader);
         let fixture = fixture.append(3, 0, 0, 7, AppendOrigin::Follower).append(3, 1, 0, 8, AppendOrigin::Follower);
         let fixture = fixture.append(2, 0, 0, 7, AppendOrigin::Follower).high_watermark(1, 0, 2, &[1, 3], &[1, 3]);

@@ -2,46 +2,29 @@
 //! interrupted. Nothing makes an unclean shutdown look clean (KAFKA-10471). `recovery_keeps_synced` covers the result
 //! of the recovery.
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Ledger, Node},
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Node;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
 /// Checks that log recovery scans every batch that may not have been durable at a crash.
+pub const INVARIANT: Invariant = Invariant {
+    name: "unflushed_data_is_recovered",
+    description: "67: after an unclean shutdown, log recovery scans every batch that may not be durable",
+    reliance: Reliance::Nothing,
+    precheck_kinds: &[EventKind::Log],
+    ..Invariant::stateful::<UnflushedDataIsRecovered>(&[EventKind::Log, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct UnflushedDataIsRecovered {
+struct UnflushedDataIsRecovered {
     /// The logs that were open at a crash, each with the offset ranges that the current incarnation has recovered.
     unclean: BTreeMap<(BrokerId, TopicPartition), Vec<(Offset, Offset)>>,
 }
 
-impl Invariant for UnflushedDataIsRecovered {
-    fn name(&self) -> &'static str {
-        "unflushed_data_is_recovered"
-    }
-
-    fn description(&self) -> &'static str {
-        "67: after an unclean shutdown, log recovery scans every batch that may not be durable"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Nothing
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::LOG | EventKinds::SIMULATOR
-    }
-
-    fn precheck_kinds(&self) -> EventKinds {
-        EventKinds::LOG
-    }
-
+impl Check for UnflushedDataIsRecovered {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.event else {
             return Ok(());
@@ -128,7 +111,7 @@ mod tests {
     #[test]
     fn recovery_may_skip_gaps_replicated_from_leader() {
         let recovers = |offsets: &[i64]| {
-            let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+            let fixture = Fixture::new(INVARIANT);
             let fixture = [0, 1, 5, 6]
                 .into_iter()
                 .fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Follower));
@@ -144,7 +127,7 @@ mod tests {
     #[test]
     fn recovery_may_skip_replicated_gap_that_starts_with_compacted_batch() {
         let recovers = |offsets: &[i64]| {
-            let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+            let fixture = Fixture::new(INVARIANT);
             let fixture = (0..5).fold(fixture, |fixture, offset| fixture.append(2, offset, 0, 9, AppendOrigin::Leader));
             let gone =
                 CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
@@ -164,7 +147,7 @@ mod tests {
 
     #[test]
     fn recovery_must_scan_batch_when_compacted_one_is_of_another_epoch() {
-        let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+        let fixture = Fixture::new(INVARIANT);
         let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(2, offset, 0, 9, AppendOrigin::Leader));
         let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed: vec![Offset(1)] };
         let (partition, from, to) = (orders(), Offset(0), Offset(3));
@@ -183,7 +166,7 @@ mod tests {
 
     /// Like `verdict`, for a log that reports the offset `missing` as missing.
     fn verdict_with_gap(missing: Option<i64>, offsets: &[i64]) -> Result<(), String> {
-        let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+        let fixture = Fixture::new(INVARIANT);
         let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
         let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) });
         let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
@@ -198,7 +181,7 @@ mod tests {
     #[test]
     fn recovery_may_skip_only_records_removed_by_compaction() {
         let recovers = |removed: &[i64]| {
-            let fixture = Fixture::new(UnflushedDataIsRecovered::default());
+            let fixture = Fixture::new(INVARIANT);
             let fixture = (0..5).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
             let removed = removed.iter().copied().map(Offset).collect();
             let gone = CleanedBatch { base_offset: Offset(1), last_offset: Offset(1), crc: None, removed };
@@ -227,9 +210,8 @@ mod tests {
     #[test]
     fn segments_count_as_durable_when_power_loss_undoes_their_removal() {
         let opens = |removal: LogEvent| {
-            let fixture = (0..3).fold(Fixture::new(UnflushedDataIsRecovered::default()), |fixture, offset| {
-                fixture.append(1, offset, 0, 9, AppendOrigin::Leader)
-            });
+            let fixture = (0..3)
+                .fold(Fixture::new(INVARIANT), |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
             let fixture = fixture.log(1, LogEvent::Synced { partition: orders(), up_to: Offset(3) }).log(1, removal);
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true }).log(1, recovered(2));
             let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));

@@ -5,11 +5,8 @@
 //! A transaction needs no entry for batches that compaction has emptied. Its entry may start at a later batch if the
 //! earlier ones were removed.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, CommittedLog, Ledger},
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::{Batch, CommittedLog};
 use broker_event::ReplicaEvent;
 use protocol::{
     ids::{Offset, ProducerId},
@@ -17,55 +14,40 @@ use protocol::{
 };
 
 /// Compares the aborted transactions of each `read_committed` fetch with those of the committed log.
-pub struct AbortedTransactionsAreListed;
+pub const INVARIANT: Invariant = Invariant {
+    name: "aborted_transactions_are_listed",
+    description: "49: a read_committed fetch lists exactly the aborted transactions in its batches",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for AbortedTransactionsAreListed {
-    fn name(&self) -> &'static str {
-        "aborted_transactions_are_listed"
-    }
-
-    fn description(&self) -> &'static str {
-        "49: a read_committed fetch lists exactly the aborted transactions in its batches"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::ReadCommitted { partition, offsets, aborted, .. }) = observed.event else {
-            return Ok(());
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::ReadCommitted { partition, offsets, aborted, .. }) = observed.event else {
+        return Ok(());
+    };
+    let Some(committed) = ledger.committed.get(partition).filter(|_| !offsets.is_empty()) else { return Ok(()) };
+    let violation = |reason: String| {
+        let (broker, from, to) = (observed.broker, offsets.start, offsets.end);
+        Err(format!("{partition}: broker {broker} serves offsets {from} to {to}, {reason}"))
+    };
+    let from = committed.log.containing(offsets.start).map_or(offsets.start, |batch| batch.base_offset);
+    for batch in committed.log.between(from, offsets.end) {
+        let Some(transaction) = committed.transactions.of(batch).filter(|_| batch.marker().is_none()) else {
+            continue;
         };
-        let Some(committed) = ledger.committed.get(partition).filter(|_| !offsets.is_empty()) else { return Ok(()) };
-        let violation = |reason: String| {
-            let (broker, from, to) = (observed.broker, offsets.start, offsets.end);
-            Err(format!("{partition}: broker {broker} serves offsets {from} to {to}, {reason}"))
-        };
-        let from = committed.log.containing(offsets.start).map_or(offsets.start, |batch| batch.base_offset);
-        for batch in committed.log.between(from, offsets.end) {
-            let Some(transaction) = committed.transactions.of(batch).filter(|_| batch.marker().is_none()) else {
-                continue;
-            };
-            let starts = transaction.first_offset()..=batch.base_offset;
-            let is_listed = aborted.iter().any(|(id, first)| *id == batch.producer_id && starts.contains(first));
-            if transaction.result() == Some(TransactionResult::Abort)
-                && !is_listed
-                && !ledger.is_emptied(*partition, batch)
-            {
-                return violation(format!("but does not list the aborted transaction of offset {}", batch.base_offset));
-            }
+        let starts = transaction.first_offset()..=batch.base_offset;
+        let is_listed = aborted.iter().any(|(id, first)| *id == batch.producer_id && starts.contains(first));
+        if transaction.result() == Some(TransactionResult::Abort) && !is_listed && !ledger.is_emptied(*partition, batch)
+        {
+            return violation(format!("but does not list the aborted transaction of offset {}", batch.base_offset));
         }
-        let mut relevant = aborted.iter().filter(|(_, first)| *first < offsets.end);
-        match relevant.find(|(id, first)| !is_aborted(committed, *id, *first, offsets.start)) {
-            Some((id, first)) => {
-                violation(format!("and lists producer {id} from {first}, which aborted no such transaction there"))
-            }
-            None => Ok(()),
+    }
+    let mut relevant = aborted.iter().filter(|(_, first)| *first < offsets.end);
+    match relevant.find(|(id, first)| !is_aborted(committed, *id, *first, offsets.start)) {
+        Some((id, first)) => {
+            violation(format!("and lists producer {id} from {first}, which aborted no such transaction there"))
         }
+        None => Ok(()),
     }
 }
 
@@ -85,8 +67,8 @@ mod tests {
     use storage::event::{CleanedBatch, LogEvent};
 
     /// Producer 1 aborts offset 0 at 1, and commits offset 2 at 3.
-    fn fixture() -> Fixture<AbortedTransactionsAreListed> {
-        let fixture = Fixture::new(AbortedTransactionsAreListed).cluster().data(producer(1, 0));
+    fn fixture() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster().data(producer(1, 0));
         let fixture = fixture.marker(producer(1, 0), TransactionResult::Abort).data(producer(1, 0));
         fixture.marker(producer(1, 0), TransactionResult::Commit)
     }

@@ -2,15 +2,15 @@
 //! record that another such consumer receives, before or after it, unless the record was removed in between. A wrong
 //! entry in one replica's transaction index, or one marker too few after compaction, violates this.
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects records that only some `read_committed` consumers receive.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "committed_records_are_not_skipped",
     description: "29: all consumers with read_committed receive the same records",
-    forbids: &[AnomalyKind::SkippedRecord],
-    needs_full_log: true,
+    in_history: InHistory::WithoutRemoval,
+    ..Invariant::forbidding(&[AnomalyKind::SkippedRecord])
 };
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
 //! Pure. Commit durability: once a commit has succeeded, `read_committed` consumers receive every record of the
 //! transaction, unless retention, compaction or a deletion removed it first (KIP-98).
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects records of committed transactions that the final read does not return.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "committed_transactions_are_durable",
     description: "44: all records of a transaction whose commit succeeded become visible",
-    forbids: &[AnomalyKind::LostCommit],
-    needs_full_log: true,
+    in_history: InHistory::WithoutRemoval,
+    ..Invariant::forbidding(&[AnomalyKind::LostCommit])
 };
 
 #[cfg(test)]

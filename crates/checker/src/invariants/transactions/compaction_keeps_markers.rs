@@ -2,39 +2,31 @@
 //! `delete.retention.ms`. Without the marker a replica would take the records for part of the producer's next
 //! transaction (KAFKA-14055, KIP-534). Compaction also stays below the last stable offset.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance, storage::compaction_keeps_latest_value::delete_retention_ms},
-    ledger::{Exemption, Ledger},
+use crate::invariants::{
+    AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance,
+    storage::compaction_keeps_latest_value::delete_retention_ms,
 };
+use crate::ledger::Exemption;
 use protocol::ids::{Offset, TopicPartition};
 use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
 /// Checks each compaction pass against the transactions in the committed log.
+pub const INVARIANT: Invariant = Invariant {
+    name: "compaction_keeps_markers",
+    description: "64: compaction stays below the last stable offset, and a marker outlives the records of its \
+                  transaction",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateful::<CompactionKeepsMarkers>(&[EventKind::Replica, EventKind::Log])
+};
+
 #[derive(Default)]
-pub struct CompactionKeepsMarkers {
+struct CompactionKeepsMarkers {
     /// The time at which each marker was committed, in nanoseconds.
     committed_at: BTreeMap<(TopicPartition, Offset), u64>,
 }
 
-impl Invariant for CompactionKeepsMarkers {
-    fn name(&self) -> &'static str {
-        "compaction_keeps_markers"
-    }
-
-    fn description(&self) -> &'static str {
-        "64: compaction stays below the last stable offset, and a marker outlives the records of its transaction"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::LOG
-    }
-
+impl Check for CompactionKeepsMarkers {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let markers = ledger.newly_committed.iter().filter(|(_, batch)| batch.marker().is_some());
         self.committed_at.extend(markers.map(|(tp, batch)| ((*tp, batch.base_offset), observed.at)));
@@ -79,7 +71,7 @@ mod tests {
 
     /// Offset 0 is aborted at 1, and offset 2 is open. The cleaner removes `removed` after `seconds`.
     fn compacts(seconds: u64, removed: &[i64]) -> Result<(), String> {
-        let fixture = Fixture::new(CompactionKeepsMarkers::default()).cluster().data(producer(1, 0));
+        let fixture = Fixture::new(INVARIANT).cluster().data(producer(1, 0));
         let fixture = fixture.marker(producer(1, 0), TransactionResult::Abort).data(producer(1, 0));
         let batch = |at| CleanedBatch { base_offset: at, last_offset: at, crc: None, removed: vec![at] };
         let batches = removed.iter().copied().map(Offset).map(batch).collect();

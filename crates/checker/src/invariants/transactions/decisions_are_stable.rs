@@ -4,39 +4,26 @@
 //!
 //! `transaction_transitions_are_legal` checks that the coordinator never revises a decision.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
 use std::collections::BTreeSet;
 use transactions::metadata::TransactionMetadata;
 
 /// Compares each committed marker with the decisions in `__transaction_state`.
+pub const INVARIANT: Invariant = Invariant {
+    name: "decisions_are_stable",
+    description: "47: a transaction ends in every partition as its coordinator decided, and only after the decision",
+    reliance: Reliance::CoordinatorState,
+    ..Invariant::stateful::<DecisionsAreStable>(&[EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct DecisionsAreStable {
+struct DecisionsAreStable {
     /// All decisions that have been committed.
     decisions: BTreeSet<(ProducerIdAndEpoch, TransactionResult)>,
 }
 
-impl Invariant for DecisionsAreStable {
-    fn name(&self) -> &'static str {
-        "decisions_are_stable"
-    }
-
-    fn description(&self) -> &'static str {
-        "47: a transaction ends in every partition as its coordinator decided, and only after the decision"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::CoordinatorState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
+impl Check for DecisionsAreStable {
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         let logs = &ledger.transactions;
         self.decisions.extend(logs.newly_committed.iter().filter_map(|change| decision(change.after.as_ref()?)));
@@ -72,8 +59,8 @@ mod tests {
     use TransactionResult::{Abort, Commit};
     use transactions::metadata::TransactionState::{CompleteCommit, Ongoing, PrepareCommit};
 
-    fn ongoing() -> Fixture<DecisionsAreStable> {
-        Fixture::new(DecisionsAreStable::default()).cluster().stored(Ongoing, producer(1, 0)).data(producer(1, 0))
+    fn ongoing() -> Fixture {
+        Fixture::new(INVARIANT).cluster().stored(Ongoing, producer(1, 0)).data(producer(1, 0))
     }
 
     #[test]

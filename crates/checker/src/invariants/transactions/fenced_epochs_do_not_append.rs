@@ -5,38 +5,25 @@
 //! The expiration of producer state is no excuse, because the leader then verifies the epoch with the coordinator,
 //! unless that has lost the later epoch too. A repeated marker that ends nothing may have any epoch.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
 use std::collections::BTreeMap;
 
 /// Detects committed batches with a fenced producer epoch.
+pub const INVARIANT: Invariant = Invariant {
+    name: "fenced_epochs_do_not_append",
+    description: "42: a partition accepts nothing from a producer epoch after it has stored a higher one",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateful::<FencedEpochsDoNotAppend>(&[EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct FencedEpochsDoNotAppend {
+struct FencedEpochsDoNotAppend {
     /// The highest epoch of each producer, by partition.
     epochs: BTreeMap<(TopicPartition, ProducerId), ProducerEpoch>,
 }
 
-impl Invariant for FencedEpochsDoNotAppend {
-    fn name(&self) -> &'static str {
-        "fenced_epochs_do_not_append"
-    }
-
-    fn description(&self) -> &'static str {
-        "42: a partition accepts nothing from a producer epoch after it has stored a higher one"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
+impl Check for FencedEpochsDoNotAppend {
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         if let Some(tp) = ledger.newly_lost {
             self.epochs.retain(|(other, _), _| *other != tp);
@@ -71,7 +58,7 @@ mod tests {
     #[test]
     fn check_fails_when_fenced_epoch_appends_or_ends_transaction() {
         let fenced = || {
-            let fixture = Fixture::new(FencedEpochsDoNotAppend::default()).cluster();
+            let fixture = Fixture::new(INVARIANT).cluster();
             fixture.data(producer(1, 0)).marker(producer(1, 1), Abort)
         };
         assert_eq!(fenced().marker(producer(1, 0), Abort).data(producer(1, 1)).data(producer(2, 0)).verdict, Ok(()));
@@ -82,7 +69,7 @@ mod tests {
     #[test]
     fn check_allows_fenced_epoch_only_if_producer_may_expire_and_has_lost_state() {
         let verdict = |may_expire: bool, kept| {
-            let mut fixture = Fixture::new(FencedEpochsDoNotAppend::default()).cluster();
+            let mut fixture = Fixture::new(INVARIANT).cluster();
             fixture.ledger.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
             let fixture = fixture.marker(producer(1, 1), Abort).data(producer(1, 1)).truncate(1, 2, kept);
             fixture.elect_uncleanly(1, 0, kept).data(producer(1, 0)).verdict

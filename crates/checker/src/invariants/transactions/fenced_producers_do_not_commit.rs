@@ -3,15 +3,15 @@
 //!
 //! Exemption: a transaction without records and offsets, which a producer commits without a request.
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects commits that were invoked after the producer was fenced, and took effect.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "fenced_producers_do_not_commit",
     description: "50: a producer commits nothing after a later one was initialized with its transactional id",
-    forbids: &[AnomalyKind::FencedCommit],
-    needs_full_log: false,
+    in_history: InHistory::Always,
+    ..Invariant::forbidding(&[AnomalyKind::FencedCommit])
 };
 
 #[cfg(test)]

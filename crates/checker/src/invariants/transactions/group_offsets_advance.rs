@@ -5,15 +5,15 @@
 //! Exemption: an offset that the coordinator deleted after the commit was invoked, which `active_offsets_do_not_expire`
 //! checks.
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects offset fetches that return less than a committed offset.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "group_offsets_advance",
     description: "43, 57: a group offset that was committed in or during a transaction is never older later",
-    forbids: &[AnomalyKind::StaleOffset],
-    needs_full_log: false,
+    in_history: InHistory::Always,
+    ..Invariant::forbidding(&[AnomalyKind::StaleOffset])
 };
 
 #[cfg(test)]

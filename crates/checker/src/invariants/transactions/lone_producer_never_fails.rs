@@ -4,15 +4,15 @@
 //! Exemptions: an InitProducerId that got no response may arrive late and fence it; its transactional id may expire;
 //! and before transaction version 2, a repeated commit may meet a timeout or a delayed request (KAFKA-17754).
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects fatal errors that neither another producer nor a delayed request explains.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "lone_producer_never_fails",
     description: "92: a producer that is alone with its transactional id gets no fatal error",
-    forbids: &[AnomalyKind::FatalError],
-    needs_full_log: false,
+    in_history: InHistory::Always,
+    ..Invariant::forbidding(&[AnomalyKind::FatalError])
 };
 
 #[cfg(test)]

@@ -4,41 +4,27 @@
 //! Exemption: without epoch bumps, a producer's own late request may join its next transaction (KAFKA-17754). A late
 //! marker is no excuse in either protocol, because leaders drop a marker that they have already written.
 
-use crate::{
-    event::{
-        ClientEvent, TransactionName,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, Reliance},
-    ledger::{Exemption, Ledger},
-};
+use crate::event::{ClientEvent, TransactionName};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Exemption;
 use protocol::ids::{Offset, TopicPartition};
 use std::collections::BTreeMap;
 
 /// Detects transactions in a partition that mix the records of several application transactions.
+pub const INVARIANT: Invariant = Invariant {
+    name: "markers_end_one_transaction",
+    description: "46: a marker decides the records of exactly one application transaction",
+    reliance: Reliance::Transaction,
+    ..Invariant::stateful::<MarkersEndOneTransaction>(&[EventKind::Replica, EventKind::Client])
+};
+
 #[derive(Default)]
-pub struct MarkersEndOneTransaction {
+struct MarkersEndOneTransaction {
     /// The application transaction that clients have seen in each transaction of a partition, by its first offset.
     seen: BTreeMap<(TopicPartition, Offset), TransactionName>,
 }
 
-impl Invariant for MarkersEndOneTransaction {
-    fn name(&self) -> &'static str {
-        "markers_end_one_transaction"
-    }
-
-    fn description(&self) -> &'static str {
-        "46: a marker decides the records of exactly one application transaction"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Transaction
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::CLIENT
-    }
-
+impl Check for MarkersEndOneTransaction {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.marker().is_none()) {
             if let Some(transaction) = ledger.committed[tp].transactions.of(batch)
@@ -92,23 +78,19 @@ mod tests {
     use client::UnansweredRequests;
     use protocol::transaction::{TransactionResult::Commit, TransactionVersion};
 
-    fn fixture() -> Fixture<MarkersEndOneTransaction> {
-        Fixture::new(MarkersEndOneTransaction::default()).cluster()
+    fn fixture() -> Fixture {
+        Fixture::new(INVARIANT).cluster()
     }
 
     /// The client begins a transaction, and its record is acknowledged at `offset`.
-    fn writes(
-        fixture: Fixture<MarkersEndOneTransaction>,
-        number: u32,
-        offset: i64,
-    ) -> Fixture<MarkersEndOneTransaction> {
+    fn writes(fixture: Fixture, number: u32, offset: i64) -> Fixture {
         let (version, unanswered) = (TransactionVersion::V1, UnansweredRequests::default());
         let began = TransactionAction::Began { number, producer: producer(1, 0), version, unanswered };
         let fixture = act(fixture, began).invoked(number.into()).data(producer(1, 0));
         fixture.acknowledged(number.into(), offset)
     }
 
-    fn act(fixture: Fixture<MarkersEndOneTransaction>, action: TransactionAction) -> Fixture<MarkersEndOneTransaction> {
+    fn act(fixture: Fixture, action: TransactionAction) -> Fixture {
         fixture.observe(-1, AnyEvent::Transaction(&TransactionEvent { client: 1, action }))
     }
 

@@ -2,15 +2,15 @@
 //! the writes of concurrent transactions interleave (Jepsen, `kafka.clj`). Every such cycle includes a read of an open
 //! transaction, which `only_committed_transactions_are_read` reports at once; this check names the whole cycle.
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects cycles of transactions that read from each other.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "no_circular_information_flow",
     description: "51: transactions do not read from each other in a cycle",
-    forbids: &[AnomalyKind::CircularInformationFlow],
-    needs_full_log: false,
+    in_history: InHistory::Always,
+    ..Invariant::forbidding(&[AnomalyKind::CircularInformationFlow])
 };
 
 #[cfg(test)]

@@ -5,49 +5,33 @@
 //! The check compares committed logs. A leader appends only after the coordinator has committed the partition, and a
 //! coordinator completes a transaction only after all its markers are committed. Deleted topics are exempt.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Ledger, is_in_progress},
-};
+use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::is_in_progress;
 use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
 use storage::event::BatchKind;
 use transactions::metadata::TransactionState;
 
 /// Detects open transactions that no coordinator will end.
-pub struct NoHangingTransactions;
+pub const INVARIANT: Invariant = Invariant {
+    name: "no_hanging_transactions",
+    description: "53: every open transaction in a partition is in progress at its coordinator",
+    reliance: Reliance::CoordinatorState,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for NoHangingTransactions {
-    fn name(&self) -> &'static str {
-        "no_hanging_transactions"
+fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.kind == BatchKind::Transactional) {
+        check_registered(ledger, *tp, batch.producer())
+            .map_err(|reason| format!("{tp}: {} wrote offset {}, {reason}", batch.producer(), batch.base_offset))?;
     }
-
-    fn description(&self) -> &'static str {
-        "53: every open transaction in a partition is in progress at its coordinator"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::CoordinatorState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
-        for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.kind == BatchKind::Transactional) {
-            check_registered(ledger, *tp, batch.producer())
-                .map_err(|reason| format!("{tp}: {} wrote offset {}, {reason}", batch.producer(), batch.base_offset))?;
+    for before in ledger.transactions.newly_committed.iter().filter_map(|change| change.before.as_ref()) {
+        for (tp, open) in ledger.open_transactions().filter(|(_, open)| open.producer().id == before.producer.id) {
+            check_registered(ledger, tp, open.producer()).map_err(|reason| {
+                format!("{tp}: {} has no marker for offset {}, {reason}", open.producer(), open.first_offset())
+            })?;
         }
-        for before in ledger.transactions.newly_committed.iter().filter_map(|change| change.before.as_ref()) {
-            for (tp, open) in ledger.open_transactions().filter(|(_, open)| open.producer().id == before.producer.id) {
-                check_registered(ledger, tp, open.producer()).map_err(|reason| {
-                    format!("{tp}: {} has no marker for offset {}, {reason}", open.producer(), open.first_offset())
-                })?;
-            }
-        }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Checks that the coordinator has a transaction of this producer in progress, and that it includes the partition.
@@ -72,8 +56,8 @@ mod tests {
     use TransactionState::{CompleteAbort, Ongoing, PrepareAbort};
     use protocol::transaction::TransactionResult::Abort;
 
-    fn fixture() -> Fixture<NoHangingTransactions> {
-        Fixture::new(NoHangingTransactions).cluster()
+    fn fixture() -> Fixture {
+        Fixture::new(INVARIANT).cluster()
     }
 
     #[test]

@@ -2,15 +2,15 @@
 //! anything of a transaction that its producer has not committed. This includes the consumer of the producer's own
 //! client (KIP-98, KIP-447; Adya's G1a).
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects reads of aborted and of open transactions.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "only_committed_transactions_are_read",
     description: "44, 45: read_committed never returns a record or offset of an aborted or open transaction",
-    forbids: &[AnomalyKind::AbortedRead, AnomalyKind::UndecidedRead],
-    needs_full_log: false,
+    in_history: InHistory::Always,
+    ..Invariant::forbidding(&[AnomalyKind::AbortedRead, AnomalyKind::UndecidedRead])
 };
 
 #[cfg(test)]

@@ -4,15 +4,15 @@
 //!
 //! Exemptions: input that was removed, and one more pass over the input each time the group's offset expires.
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects input records that a pipeline processes twice or never.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "pipeline_is_exactly_once",
     description: "52: a pipeline processes each committed input record exactly once",
-    forbids: &[AnomalyKind::ProcessedTwice, AnomalyKind::NotProcessed],
-    needs_full_log: true,
+    in_history: InHistory::WithoutRemoval,
+    ..Invariant::forbidding(&[AnomalyKind::ProcessedTwice, AnomalyKind::NotProcessed])
 };
 
 #[cfg(test)]

@@ -3,15 +3,15 @@
 //! KIP-360). It also increases when a producer changes its transaction protocol, so that no request or marker of the
 //! old protocol is valid under the new one (KAFKA-18227).
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects producer ids and epochs that are reused, negative or decreasing.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "producer_epochs_advance",
     description: "41: no two producers get the same id and epoch, and an epoch is never negative and never decreases",
-    forbids: &[AnomalyKind::InvalidProducerEpoch],
-    needs_full_log: false,
+    in_history: InHistory::Always,
+    ..Invariant::forbidding(&[AnomalyKind::InvalidProducerEpoch])
 };
 
 #[cfg(test)]

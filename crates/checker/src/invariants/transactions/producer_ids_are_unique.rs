@@ -4,42 +4,30 @@
 //!
 //! Two idempotent producers with one id violate `producer_sequence`.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Ledger, TransactionTransition},
-};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::TransactionTransition;
 use protocol::ids::{ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::event::BatchKind;
 use transactions::{metadata::TransactionState, record::TransactionalId};
 
 /// Detects producer ids that are used twice, and epochs that fall or overflow.
+pub const INVARIANT: Invariant = Invariant {
+    name: "producer_ids_are_unique",
+    description: "41: no producer id is given out twice, and its epoch never falls or overflows",
+    reliance: Reliance::Transaction,
+    ..Invariant::stateful::<ProducerIdsAreUnique>(&[EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct ProducerIdsAreUnique {
+struct ProducerIdsAreUnique {
     /// The transactional id that each producer id was given to.
     owners: BTreeMap<ProducerId, TransactionalId>,
     /// The producer ids of batches outside transactions.
     idempotent: BTreeSet<ProducerId>,
 }
 
-impl Invariant for ProducerIdsAreUnique {
-    fn name(&self) -> &'static str {
-        "producer_ids_are_unique"
-    }
-
-    fn description(&self) -> &'static str {
-        "41: no producer id is given out twice, and its epoch never falls or overflows"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::Transaction
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
+impl Check for ProducerIdsAreUnique {
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         for (partition, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.kind == BatchKind::Plain) {
             if self.idempotent.insert(batch.producer_id)
@@ -83,8 +71,8 @@ mod tests {
     use TransactionState::{Empty, Ongoing};
     use protocol::ids::Sequence;
 
-    fn fixture() -> Fixture<ProducerIdsAreUnique> {
-        Fixture::new(ProducerIdsAreUnique::default()).cluster().stored(Empty, producer(1, 5))
+    fn fixture() -> Fixture {
+        Fixture::new(INVARIANT).cluster().stored(Empty, producer(1, 5))
     }
 
     #[test]

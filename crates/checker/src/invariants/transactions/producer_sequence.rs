@@ -8,11 +8,8 @@
 //! numbers, but a marker may start a new epoch. An expired producer may start an epoch again only if its coordinator
 //! has lost state. A producer may skip lost batches only if all of its earlier ones are deleted.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, Ledger},
-};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::Batch;
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 use protocol::topic_name::OFFSETS_TOPIC;
 use std::collections::BTreeMap;
@@ -20,31 +17,22 @@ use storage::event::BatchKind;
 use transactions::metadata::TransactionState;
 
 /// Detects gaps and duplicates in the sequence numbers of committed batches.
+pub const INVARIANT: Invariant = Invariant {
+    name: "producer_sequence",
+    description: "38: a producer's committed batches have contiguous sequence numbers without duplicates",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateful::<ProducerSequence>(&[EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct ProducerSequence {
+struct ProducerSequence {
     /// The current epoch and the next expected sequence number of each producer, by partition.
     next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
     /// The offset after the latest batch of each producer, by partition.
     ends: BTreeMap<(TopicPartition, ProducerId), Offset>,
 }
 
-impl Invariant for ProducerSequence {
-    fn name(&self) -> &'static str {
-        "producer_sequence"
-    }
-
-    fn description(&self) -> &'static str {
-        "38: a producer's committed batches have contiguous sequence numbers without duplicates"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
+impl Check for ProducerSequence {
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         if let Some(tp) = ledger.newly_lost {
             // The remaining batches were checked when they were committed, and a lost one leaves a gap.
@@ -138,7 +126,7 @@ mod tests {
     }
 
     fn verdict(second: LogEvent) -> Result<(), String> {
-        let fixture = Fixture::new(ProducerSequence::default()).log(1, batch(0, 0, 0)).log(1, second);
+        let fixture = Fixture::new(INVARIANT).log(1, batch(0, 0, 0)).log(1, second);
         fixture.high_watermark(1, 0, 2, &[1, 2], &[1, 2]).verdict
     }
 
@@ -154,11 +142,10 @@ mod tests {
     #[test]
     fn check_requires_sequence_zero_from_new_producer_when_partition_is_empty() {
         let first = |offset: i32, sequence| {
-            let write = |fixture: Fixture<_>, id, sequence| {
+            let write = |fixture: Fixture, id, sequence| {
                 fixture.commit_batch(orders(), producer(id, 0), Sequence(sequence), BatchKind::Plain)
             };
-            let fixture =
-                (0..offset).fold(Fixture::new(ProducerSequence::default()), |fixture, at| write(fixture, 3, at));
+            let fixture = (0..offset).fold(Fixture::new(INVARIANT), |fixture, at| write(fixture, 3, at));
             write(fixture, 4, sequence).verdict
         };
         assert!(first(0, 0).is_ok() && first(2, 0).is_ok());
@@ -168,7 +155,7 @@ mod tests {
     #[test]
     fn check_restarts_sequence_only_after_marker_with_new_epoch() {
         let next = |epoch, sequence| {
-            let fixture = Fixture::new(ProducerSequence::default()).cluster().data(producer(1, 0));
+            let fixture = Fixture::new(INVARIANT).cluster().data(producer(1, 0));
             let fixture = fixture.marker(producer(1, epoch), TransactionResult::Commit);
             fixture.commit_batch(orders(), producer(1, epoch), Sequence(sequence), BatchKind::Transactional).verdict
         };
@@ -180,7 +167,7 @@ mod tests {
     fn check_requires_sequence_zero_from_new_producer_with_transaction_version_2() {
         let first = |version| {
             let ongoing = TransactionMetadata { version, ..transaction(TransactionState::Ongoing, producer(2, 0)) };
-            let fixture = Fixture::new(ProducerSequence::default()).cluster().data(producer(1, 0));
+            let fixture = Fixture::new(INVARIANT).cluster().data(producer(1, 0));
             let fixture = fixture.stored_as("payments", Some(ongoing));
             fixture.commit_batch(orders(), producer(2, 0), Sequence(5), BatchKind::Transactional).verdict
         };
@@ -190,10 +177,10 @@ mod tests {
     #[test]
     fn check_allows_gap_only_if_later_batches_are_lost_and_earlier_ones_are_deleted() {
         let verdict = |kept, log_start, sequence| {
-            let write = |fixture: Fixture<_>, sequence| {
+            let write = |fixture: Fixture, sequence| {
                 fixture.commit_batch(orders(), producer(1, 0), Sequence(sequence), BatchKind::Plain)
             };
-            let fixture = (0..4).fold(Fixture::new(ProducerSequence::default()).cluster(), write);
+            let fixture = (0..4).fold(Fixture::new(INVARIANT).cluster(), write);
             let deleted = LogEvent::StartAdvanced { partition: orders(), to: Offset(log_start), kept_bytes: 0 };
             write(fixture.truncate(1, 4, kept).log(1, deleted).elect_uncleanly(1, 0, kept), sequence).verdict
         };
@@ -206,7 +193,7 @@ mod tests {
     #[test]
     fn check_allows_epoch_to_start_again_only_if_producer_may_expire_and_has_lost_state() {
         let verdict = |may_expire: bool, kept, (epoch, sequence)| {
-            let mut fixture = Fixture::new(ProducerSequence::default()).cluster();
+            let mut fixture = Fixture::new(INVARIANT).cluster();
             fixture.ledger.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
             let fixture = fixture.data(producer(1, 1)).marker(producer(1, 1), TransactionResult::Abort);
             let fixture = fixture.commit_batch(orders(), producer(1, 1), Sequence(1), BatchKind::Transactional);

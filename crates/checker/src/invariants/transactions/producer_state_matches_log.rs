@@ -5,54 +5,38 @@
 //! Batches that were deleted or compacted away need not be reflected, and a producer without an open transaction may
 //! have expired if the scenario shortens `producer.id.expiration.ms`. A log with a gap is exempt.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Batch, Exemption, Ledger, PartitionTransaction, PartitionTransactions},
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::{Batch, Exemption, PartitionTransaction, PartitionTransactions};
 use broker_event::ReplicaEvent;
 use protocol::ids::{ProducerId, TopicPartition};
 use std::collections::BTreeMap;
 use storage::{event::BatchKind, producer_state::ProducerEntry};
 
 /// Compares the producer state of each new leader with its log.
-pub struct ProducerStateMatchesLog;
+pub const INVARIANT: Invariant = Invariant {
+    name: "producer_state_matches_log",
+    description: "39: a leader's producer epochs, sequence numbers and open transactions equal a replay of its log",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for ProducerStateMatchesLog {
-    fn name(&self) -> &'static str {
-        "producer_state_matches_log"
-    }
-
-    fn description(&self) -> &'static str {
-        "39: a leader's producer epochs, sequence numbers and open transactions equal a replay of its log"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, producers, .. }) = observed.event else {
-            return Ok(());
-        };
-        let replica = ledger.replica(observed.broker, *partition).filter(|replica| replica.missing.is_empty());
-        let batches = replica.map_or(&[][..], |replica| replica.log.all());
-        let in_transactions = batches.iter().filter(|batch| batch.kind != BatchKind::Plain);
-        let last: BTreeMap<ProducerId, &Batch> = in_transactions.map(|batch| (batch.producer_id, batch)).collect();
-        let transactions = PartitionTransactions::replay(batches);
-        for (id, last) in last {
-            let entry = producers.iter().find(|(known, _)| *known == id).map(|(_, entry)| entry);
-            let open = transactions.open().find(|open| open.producer().id == id);
-            if let Some(difference) = difference(ledger, *partition, entry, last, open) {
-                return Err(format!("{partition}: on leader {}, producer {id} {difference}", observed.broker));
-            }
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, producers, .. }) = observed.event else {
+        return Ok(());
+    };
+    let replica = ledger.replica(observed.broker, *partition).filter(|replica| replica.missing.is_empty());
+    let batches = replica.map_or(&[][..], |replica| replica.log.all());
+    let in_transactions = batches.iter().filter(|batch| batch.kind != BatchKind::Plain);
+    let last: BTreeMap<ProducerId, &Batch> = in_transactions.map(|batch| (batch.producer_id, batch)).collect();
+    let transactions = PartitionTransactions::replay(batches);
+    for (id, last) in last {
+        let entry = producers.iter().find(|(known, _)| *known == id).map(|(_, entry)| entry);
+        let open = transactions.open().find(|open| open.producer().id == id);
+        if let Some(difference) = difference(ledger, *partition, entry, last, open) {
+            return Err(format!("{partition}: on leader {}, producer {id} {difference}", observed.broker));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Describes how a producer's entry differs from its last batch, and from its open transaction.
@@ -117,7 +101,7 @@ mod tests {
         *state.get(ProducerId(1)).unwrap()
     }
 
-    fn leads(fixture: Fixture<ProducerStateMatchesLog>, entry: Option<ProducerEntry>) -> Result<(), String> {
+    fn leads(fixture: Fixture, entry: Option<ProducerEntry>) -> Result<(), String> {
         let event = ReplicaEvent::BecameLeader {
             partition: orders(),
             leader_epoch: LeaderEpoch(1),
@@ -130,8 +114,8 @@ mod tests {
         fixture.replica(1, event).verdict
     }
 
-    fn open() -> Fixture<ProducerStateMatchesLog> {
-        Fixture::new(ProducerStateMatchesLog).cluster().data(producer(1, 3))
+    fn open() -> Fixture {
+        Fixture::new(INVARIANT).cluster().data(producer(1, 3))
     }
 
     #[test]
@@ -158,7 +142,7 @@ mod tests {
         let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
         let cleaned = LogEvent::Cleaned { partition: orders(), from, to, batches };
         let two = || open().data(producer(1, 3));
-        let lose_marker = |fixture: Fixture<ProducerStateMatchesLog>| {
+        let lose_marker = |fixture: Fixture| {
             let mut elected = fixture.truncate(1, 3, 2).elect_uncleanly(1, 1, 2);
             // The fixture's election reports no producers.
             elected.verdict = Ok(());

@@ -4,63 +4,42 @@
 //! The offset may be higher than the replica's own high watermark implies, if the marker is committed: after a restart
 //! the high watermark is stale. It may also pass the deleted batches of a transaction that is still open.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::ReplicaEvent;
 
 /// Compares the last stable offset of each `read_committed` fetch with the one of the committed log.
-pub struct ReadsAreStable;
+pub const INVARIANT: Invariant = Invariant {
+    name: "reads_are_stable",
+    description: "34, 49: a read_committed fetch ends at the last stable offset, which is that of the committed log",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for ReadsAreStable {
-    fn name(&self) -> &'static str {
-        "reads_are_stable"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::ReadCommitted {
+        partition, offsets, high_watermark, last_stable_offset, ..
+    }) = observed.event
+    else {
+        return Ok(());
+    };
+    let Some(committed) = ledger.committed.get(partition) else { return Ok(()) };
+    let broker = observed.broker;
+    if !offsets.is_empty() && offsets.end > *last_stable_offset {
+        return Err(format!(
+            "{partition}: broker {broker} serves up to {}, past its last stable offset {last_stable_offset}",
+            offsets.end
+        ));
     }
-
-    fn description(&self) -> &'static str {
-        "34, 49: a read_committed fetch ends at the last stable offset, which is that of the committed log"
+    let least = committed.transactions.last_stable_offset(*high_watermark);
+    let most = ledger.last_stable_offset_max(*partition).min(*high_watermark);
+    if (least..=most).contains(last_stable_offset) {
+        return Ok(());
     }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        let AnyEvent::Replica(ReplicaEvent::ReadCommitted {
-            partition,
-            offsets,
-            high_watermark,
-            last_stable_offset,
-            ..
-        }) = observed.event
-        else {
-            return Ok(());
-        };
-        let Some(committed) = ledger.committed.get(partition) else { return Ok(()) };
-        let broker = observed.broker;
-        if !offsets.is_empty() && offsets.end > *last_stable_offset {
-            return Err(format!(
-                "{partition}: broker {broker} serves up to {}, past its last stable offset {last_stable_offset}",
-                offsets.end
-            ));
-        }
-        let least = committed.transactions.last_stable_offset(*high_watermark);
-        let most = ledger.last_stable_offset_max(*partition).min(*high_watermark);
-        if (least..=most).contains(last_stable_offset) {
-            return Ok(());
-        }
-        Err(format!(
-            "{partition}: broker {broker} has last stable offset {last_stable_offset} at high watermark \
-             {high_watermark}, but the log implies {}",
-            (*last_stable_offset).max(least).min(most)
-        ))
-    }
+    Err(format!(
+        "{partition}: broker {broker} has last stable offset {last_stable_offset} at high watermark \
+         {high_watermark}, but the log implies {}",
+        (*last_stable_offset).max(least).min(most)
+    ))
 }
 
 #[cfg(test)]
@@ -71,8 +50,8 @@ mod tests {
     use storage::event::LogEvent;
 
     /// Offset 0 is committed at 1, and offset 2 is open.
-    fn fixture() -> Fixture<ReadsAreStable> {
-        let fixture = Fixture::new(ReadsAreStable).cluster().data(producer(1, 0));
+    fn fixture() -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster().data(producer(1, 0));
         fixture.marker(producer(1, 0), TransactionResult::Commit).data(producer(1, 0))
     }
 

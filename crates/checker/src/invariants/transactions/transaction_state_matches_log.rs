@@ -6,59 +6,42 @@
 //!
 //! Exemption: a write that failed may be in the log although the coordinator never reported it.
 
-use crate::{
-    event::observed::{AnyEvent, EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::Ledger,
-};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
 use broker_event::TransactionEvent;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
 use transactions::record::TransactionRecord;
 
 /// Compares the state that a transaction coordinator loads with the uncompacted log.
-pub struct TransactionStateMatchesLog;
+pub const INVARIANT: Invariant = Invariant {
+    name: "transaction_state_matches_log",
+    description: "59: a transaction coordinator loads the state that was written, with or without compaction",
+    reliance: Reliance::ReplicaState,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
 
-impl Invariant for TransactionStateMatchesLog {
-    fn name(&self) -> &'static str {
-        "transaction_state_matches_log"
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    if let AnyEvent::Coordinator(TransactionEvent::Written { records, .. }) = observed.event {
+        return records.iter().try_for_each(check_preserved);
     }
-
-    fn description(&self) -> &'static str {
-        "59: a transaction coordinator loads the state that was written, with or without compaction"
+    let AnyEvent::Coordinator(TransactionEvent::Loaded { partition, end, stored, .. }) = observed.event else {
+        return Ok(());
+    };
+    let log = ledger.replica(observed.broker, *partition).map(|replica| replica.log.between(Offset::ZERO, *end));
+    let mut written = BTreeMap::new();
+    for batch in log.into_iter().flatten() {
+        let Some(records) = ledger.transactions.written(*partition, batch) else { return Ok(()) };
+        written.extend(records.iter().map(|record| (&record.id, record.metadata.as_ref())));
     }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::ReplicaState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        if let AnyEvent::Coordinator(TransactionEvent::Written { records, .. }) = observed.event {
-            return records.iter().try_for_each(check_preserved);
-        }
-        let AnyEvent::Coordinator(TransactionEvent::Loaded { partition, end, stored, .. }) = observed.event else {
-            return Ok(());
-        };
-        let log = ledger.replica(observed.broker, *partition).map(|replica| replica.log.between(Offset::ZERO, *end));
-        let mut written = BTreeMap::new();
-        for batch in log.into_iter().flatten() {
-            let Some(records) = ledger.transactions.written(*partition, batch) else { return Ok(()) };
-            written.extend(records.iter().map(|record| (&record.id, record.metadata.as_ref())));
-        }
-        let last_written = |id| written.get(id).copied().flatten();
-        match written.keys().copied().chain(stored.keys()).find(|id| stored.get(*id) != last_written(*id)) {
-            Some(id) => Err(format!(
-                "{} loaded {partition} up to {end} and has {:?} for {id}, but {:?} was written",
-                observed.broker,
-                stored.get(id),
-                last_written(id)
-            )),
-            None => Ok(()),
-        }
+    let last_written = |id| written.get(id).copied().flatten();
+    match written.keys().copied().chain(stored.keys()).find(|id| stored.get(*id) != last_written(*id)) {
+        Some(id) => Err(format!(
+            "{} loaded {partition} up to {end} and has {:?} for {id}, but {:?} was written",
+            observed.broker,
+            stored.get(id),
+            last_written(id)
+        )),
+        None => Ok(()),
     }
 }
 
@@ -84,7 +67,7 @@ mod tests {
     #[test]
     fn check_fails_when_loaded_state_is_not_last_written() {
         let loads = |end, state: Option<_>| {
-            let fixture = Fixture::new(TransactionStateMatchesLog).cluster().stored(Empty, producer(1, 0));
+            let fixture = Fixture::new(INVARIANT).cluster().stored(Empty, producer(1, 0));
             let fixture = fixture.stored(Ongoing, producer(1, 0)).stored_as("payments", None);
             let stored = state.map(|state| ("payments".into(), Arc::new(transaction(state, producer(1, 0)))));
             let (partition, leader_epoch) = (STATE_PARTITION, LeaderEpoch(1));
@@ -100,7 +83,7 @@ mod tests {
     fn check_fails_when_record_does_not_preserve_state() {
         // The record of the state `Empty` has no partitions.
         let metadata = TransactionMetadata { state: Empty, ..transaction(Ongoing, producer(1, 0)) };
-        let fixture = Fixture::new(TransactionStateMatchesLog).cluster().stored_as("payments", Some(metadata));
+        let fixture = Fixture::new(INVARIANT).cluster().stored_as("payments", Some(metadata));
         assert!(fixture.verdict.is_err());
     }
 }

@@ -5,11 +5,8 @@
 //! A new coordinator may write a decision again. `one_coordinator` checks that a record comes from the coordinator of
 //! its leader epoch.
 
-use crate::{
-    event::observed::{EventKinds, ObservedEvent},
-    invariants::{Invariant, Reliance},
-    ledger::{Ledger, TransactionTransition, is_in_progress},
-};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::ledger::{TransactionTransition, is_in_progress};
 use protocol::ids::TopicPartition;
 use std::collections::BTreeMap;
 use transactions::{
@@ -18,29 +15,21 @@ use transactions::{
 };
 
 /// Checks each committed record of `__transaction_state` against the previous one of its id.
+pub const INVARIANT: Invariant = Invariant {
+    name: "transaction_transitions_are_legal",
+    description: "48: a transactional id stays in one partition of __transaction_state, and changes only by legal \
+                  transitions",
+    reliance: Reliance::CoordinatorState,
+    ..Invariant::stateful::<TransactionTransitionsAreLegal>(&[EventKind::Replica])
+};
+
 #[derive(Default)]
-pub struct TransactionTransitionsAreLegal {
+struct TransactionTransitionsAreLegal {
     /// The partition that received each id's first record.
     partitions: BTreeMap<TransactionalId, TopicPartition>,
 }
 
-impl Invariant for TransactionTransitionsAreLegal {
-    fn name(&self) -> &'static str {
-        "transaction_transitions_are_legal"
-    }
-
-    fn description(&self) -> &'static str {
-        "48: a transactional id stays in one partition of __transaction_state, and changes only by legal transitions"
-    }
-
-    fn reliance(&self) -> Reliance {
-        Reliance::CoordinatorState
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA
-    }
-
+impl Check for TransactionTransitionsAreLegal {
     fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
         for TransactionTransition { id, partition, before, after } in &ledger.transactions.newly_committed {
             let first = *self.partitions.entry(id.clone()).or_insert(*partition);
@@ -98,8 +87,8 @@ mod tests {
     use crate::invariants::fixture::{Fixture, producer, transaction};
     use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
 
-    fn after(states: &[TransactionState]) -> Fixture<TransactionTransitionsAreLegal> {
-        let fixture = Fixture::new(TransactionTransitionsAreLegal::default()).cluster();
+    fn after(states: &[TransactionState]) -> Fixture {
+        let fixture = Fixture::new(INVARIANT).cluster();
         states.iter().fold(fixture, |fixture, state| fixture.stored(*state, producer(1, 0)))
     }
 

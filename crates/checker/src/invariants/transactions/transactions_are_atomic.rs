@@ -2,15 +2,15 @@
 //! the transaction or none of it (KIP-98; a torn transaction in Jepsen's analyses). A record or a group offset that is
 //! visible obliges all records to be. `group_offsets_advance` checks the other direction.
 
-use super::transaction_property::TransactionProperty;
+use crate::invariants::{InHistory, Invariant};
 use history::transactions::AnomalyKind;
 
 /// Detects transactions of which only a part is visible.
-pub const INVARIANT: TransactionProperty = TransactionProperty {
+pub const INVARIANT: Invariant = Invariant {
     name: "transactions_are_atomic",
     description: "43: a consumer with read_committed sees all records and offsets of a transaction, or none",
-    forbids: &[AnomalyKind::TornTransaction],
-    needs_full_log: true,
+    in_history: InHistory::WithoutRemoval,
+    ..Invariant::forbidding(&[AnomalyKind::TornTransaction])
 };
 
 #[cfg(test)]

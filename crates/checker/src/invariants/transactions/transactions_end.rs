@@ -2,14 +2,9 @@
 //! or not its producer is alive. At the end of the run no partition has an open transaction, so its last stable offset
 //! is its high watermark.
 
-use crate::{
-    event::{
-        ClusterEvent,
-        observed::{AnyEvent, EventKinds, ObservedEvent},
-    },
-    invariants::{Invariant, RunEnd},
-    ledger::{Exemption, Ledger, is_in_progress},
-};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
+use crate::ledger::{Exemption, is_in_progress};
 use std::collections::BTreeMap;
 use transactions::record::TransactionalId;
 
@@ -17,8 +12,14 @@ use transactions::record::TransactionalId;
 const SLACK: u64 = 30_000_000_000;
 
 /// Detects transactions that stay in progress after the faults have ended.
+pub const INVARIANT: Invariant = Invariant {
+    name: "transactions_end",
+    description: "72: after the faults end, every transaction ends within its timeout, and no partition stays blocked",
+    ..Invariant::stateful::<TransactionsEnd>(&[EventKind::Replica, EventKind::Fetch, EventKind::Simulator])
+};
+
 #[derive(Default)]
-pub struct TransactionsEnd {
+struct TransactionsEnd {
     /// The start and the timeout of each transaction in progress, in nanoseconds.
     in_progress: BTreeMap<TransactionalId, (u64, u64)>,
     /// The time since which no fault has occurred, once the faults are healed.
@@ -36,19 +37,7 @@ fn waits_for_corrupt_leader(ledger: &Ledger, id: &str) -> bool {
     })
 }
 
-impl Invariant for TransactionsEnd {
-    fn name(&self) -> &'static str {
-        "transactions_end"
-    }
-
-    fn description(&self) -> &'static str {
-        "72: after the faults end, every transaction ends within its timeout, and no partition stays blocked"
-    }
-
-    fn check_kinds(&self) -> EventKinds {
-        EventKinds::REPLICA | EventKinds::FETCHES | EventKinds::SIMULATOR
-    }
-
+impl Check for TransactionsEnd {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let now = observed.at;
         for change in &ledger.transactions.newly_committed {
@@ -114,8 +103,8 @@ mod tests {
     use protocol::{ids::Offset, transaction::TransactionResult};
     use transactions::metadata::TransactionState::{CompleteAbort, Ongoing, PrepareAbort};
 
-    fn ongoing() -> Fixture<TransactionsEnd> {
-        Fixture::new(TransactionsEnd::default()).cluster().stored(Ongoing, producer(1, 0)).data(producer(1, 0))
+    fn ongoing() -> Fixture {
+        Fixture::new(INVARIANT).cluster().stored(Ongoing, producer(1, 0)).data(producer(1, 0))
     }
 
     #[test]

@@ -218,7 +218,7 @@ fn list(format: OutputFormat) -> Result<ExitCode, CliError> {
         add("scenario", name, &driver::load(name).map_err(CliError::new)?.variants[0].scenario.title);
     }
     fault::ALL.iter().for_each(|spec| add("fault", spec.name, &spec.summary()));
-    invariants::all().iter().for_each(|invariant| add("invariant", invariant.name(), invariant.description()));
+    invariants::all().iter().for_each(|invariant| add("invariant", invariant.name, invariant.description));
     canaries::ALL.iter().for_each(|canary| add("canary", canary.name, canary.about));
     mutants::all().for_each(|mutant| add("mutant", mutant.name, mutant.about));
     output::print_rows(format, &["KIND", "NAME", "DESCRIPTION"], &rows)?;
