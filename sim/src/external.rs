@@ -57,7 +57,7 @@ pub struct StartedFault {
     pub id: usize,
     /// The fault and its target in words.
     pub description: String,
-    /// The struck instance, as its number among [`scenario::Scenario::clients`], from 1.
+    /// The target instance, as its number among [`scenario::Scenario::clients`], from 1.
     pub client: Option<i32>,
 }
 

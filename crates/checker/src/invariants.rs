@@ -11,18 +11,18 @@ use std::fmt;
 
 mod checks;
 mod clients;
+mod exemption_scope;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod groups;
 mod liveness;
-mod reliance;
 mod replication;
 mod security;
 mod storage;
 mod transactions;
 
 use checks::{Check, CheckSource};
-use reliance::Reliance;
+use exemption_scope::ExemptionScope;
 
 /// A property of the cluster that holds in every run, except for the data that its faults have destroyed.
 #[derive(Clone, Copy)]
@@ -32,7 +32,7 @@ pub struct Invariant {
     /// A one-line statement of the invariant, prefixed with its number in `docs/invariants.md`.
     pub description: &'static str,
     /// The data whose loss excuses a failed check.
-    reliance: Reliance,
+    exempts: ExemptionScope,
     /// Whether the invariant holds after a restore of the controllers. A restore reuses metadata offsets and broker
     /// epochs, and its ISRs are stale until a broker reports it.
     holds_after_quorum_restore: bool,
@@ -81,7 +81,7 @@ impl Invariant {
         Self {
             name: "",
             description: "",
-            reliance: Reliance::Exact,
+            exempts: ExemptionScope::Exact,
             holds_after_quorum_restore: true,
             in_history: InHistory::Never,
             precheck_kinds: &[],
@@ -183,7 +183,7 @@ impl InvariantChecker {
 
     /// Disables the invariants that rely on the durability of committed records.
     pub fn permit_loss(&mut self) {
-        self.retain(&|invariant| invariant.reliance == Reliance::Nothing);
+        self.retain(&|invariant| invariant.exempts == ExemptionScope::Nothing);
     }
 
     /// Disables all invariants. Events still update the ledger.
@@ -199,7 +199,7 @@ impl InvariantChecker {
         }
         let kind = observed.event.kind() as usize;
         let unexcused = |invariant: &Invariant, ledger: &Ledger, result: Result<(), String>| {
-            result.err().filter(|_| !reliance::is_excused(invariant, ledger, Some(observed)))
+            result.err().filter(|_| !exemption_scope::is_excused(invariant, ledger, Some(observed)))
         };
         let mut violated = self.prechecks[kind].iter().find_map(|at| {
             let (invariant, check) = &mut self.invariants[*at];
@@ -224,7 +224,7 @@ impl InvariantChecker {
         for (invariant, check) in &mut self.invariants {
             if self.violation.is_none()
                 && let Err(message) = check.at_end(&mut self.ledger, end)
-                && !reliance::is_excused(invariant, &self.ledger, None)
+                && !exemption_scope::is_excused(invariant, &self.ledger, None)
             {
                 let when = (self.ledger.now, 0);
                 self.violation = Some(violation(invariant, &message, &self.ledger, when));

@@ -9,11 +9,11 @@
 //! from each other, so write cycles (G0) are allowed.
 //!
 //! Before transaction version 2, a producer keeps its epoch between transactions. A delayed EndTxn can then end the
-//! producer's next transaction, and a delayed write can join it (KAFKA-17754). `forgiveness.rs` excuses exactly this.
+//! producer's next transaction, and a delayed write can join it (KAFKA-17754). `exemptions.rs` excuses exactly this.
 
 mod anomaly;
 mod cycles;
-mod forgiveness;
+mod exemptions;
 mod groups;
 mod producers;
 mod reads;
@@ -24,7 +24,7 @@ pub use anomaly::{Anomaly, AnomalyKind};
 use crate::event::{
     ClientEvent, NamedPartition, PartitionName, RecordTag, TransactionAction, TransactionEvent, TransactionName,
 };
-use forgiveness::{LateEffect, LateRequests};
+use exemptions::{LateEffect, LateRequests};
 use protocol::{
     ids::{Offset, ProducerId},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
@@ -137,7 +137,7 @@ pub struct TransactionHistory {
     producers: producers::Producers,
     reads: reads::Reads,
     groups: groups::Groups,
-    forgiveness: forgiveness::Forgiveness,
+    exemptions: exemptions::Exemptions,
     has_final_read: bool,
     is_finished: bool,
     stats: TransactionStats,
@@ -308,7 +308,7 @@ impl TransactionHistory {
         (transaction.unread, transaction.offsets) = (BTreeMap::new(), None);
         let was_read = std::mem::take(&mut transaction.is_visible);
         self.stats.aborted += 1;
-        if was_read && !self.forgive(name, LateEffect::Exposed) {
+        if was_read && !self.exempt(name, LateEffect::Exposed) {
             self.report(AnomalyKind::AbortedRead, &[name], format!("{name} was read, but its commit was rejected"));
         }
     }
@@ -321,7 +321,7 @@ impl TransactionHistory {
             Some(Outcome::Aborted) => (AnomalyKind::AbortedRead, "its producer aborted"),
             None => return,
         };
-        if !self.forgive(name, LateEffect::Exposed) {
+        if !self.exempt(name, LateEffect::Exposed) {
             self.report(kind, &[name], format!("{} of {name}, which {state}", what()));
         }
     }
@@ -339,7 +339,7 @@ impl TransactionHistory {
             self.groups.advance(&group, &offsets, (name, invoked_at));
         }
         if let Some(client) = fenced_by
-            && !self.forgive(name, LateEffect::Exposed)
+            && !self.exempt(name, LateEffect::Exposed)
         {
             let message = format!("{name} committed after client {client} had taken over its transactional id");
             self.report(AnomalyKind::FencedCommit, &[name], message);
@@ -362,7 +362,7 @@ impl TransactionHistory {
                 Outcome::Committed => (AnomalyKind::LostCommit, LateEffect::Lost, "committed and must be visible"),
                 _ => (AnomalyKind::TornTransaction, LateEffect::Split, "is partly visible"),
             };
-            if !self.forgive(name, effect) {
+            if !self.exempt(name, effect) {
                 self.report(kind, &[name], format!("{name} {fact}, but its {record}"));
             }
         }

@@ -1,7 +1,7 @@
 //! Everything around a service that makes decisions: its input, its proxy, its restarts, its faults and its verdict.
 //!
 //! It consists of clients that use only `runtime`. In the simulator each has its own host, so faults of the network
-//! strike the service as they strike any client.
+//! affect the service as they affect any client.
 
 mod connection;
 mod faults;

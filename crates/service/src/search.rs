@@ -13,7 +13,7 @@ pub const STALLED: &str = "stalled";
 
 /// The APIs that decide the fate of a record.
 const DECISIVE: [&str; 4] = ["Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn"];
-/// The requests to strike. The second comes first, because the first meets a group without offsets.
+/// The requests at which to inject a fault. The second comes first, because the first meets a group without offsets.
 const ORDINALS: [u64; 3] = [2, 1, 3];
 const DOWNTIME_MS: u64 = 100;
 /// Longer than the default `heartbeat.interval.ms`, by which the other members learn of a rebalance, and the rebalance.
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_strike_only_requests_that_the_service_sends() {
+    fn plans_target_only_requests_that_the_service_sends() {
         let (base, profile) = (base(1), profile(&[("Fetch", 1), ("OffsetCommit", 1)]));
         let plans = Planner { base: &base, profile: &profile, aborts_input: false }.enumerate();
         let expected = [

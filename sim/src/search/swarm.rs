@@ -14,6 +14,7 @@ use scenario::{
 };
 
 mod changes;
+mod client_failures;
 mod clients;
 mod conditional;
 mod configs;
@@ -27,7 +28,6 @@ mod security;
 mod sparse;
 mod storage;
 mod transactions;
-mod unkind;
 mod variation;
 
 pub use given::faults_over;
@@ -78,7 +78,7 @@ pub fn scenario(seed: u64) -> Scenario {
         storage::add(&draws, &mut scenario);
         reassignments::add(&draws, &mut scenario);
         security::add(&draws, &mut scenario);
-        unkind::add(&draws, &mut scenario);
+        client_failures::add(&draws, &mut scenario);
         scenario.workloads.iter_mut().for_each(|workload| workload.churn = workload.kind == WorkloadKind::Group);
         messages::add(&draws, &mut scenario);
         follower_fetching::add(&draws, &mut scenario);
@@ -365,8 +365,8 @@ fn timeline(draws: &KeyedRng, brokers: i32, has_group: bool) -> Vec<TimelineStep
     // Client crashes and late requests are drawn separately, and only the fault budget `edge` loses nodes.
     let others = [faults::client_kill::KIND.name, hold::LATE.name, faults::node_loss::KIND.name];
     let kinds = faults::all().iter().filter(|kind| !others.contains(&kind.name));
-    let kinds =
-        kinds.filter(|kind| !unkind::draws(kind.name) && !changes::draws(kind.name) && !storage::draws(kind.name));
+    let kinds = kinds
+        .filter(|kind| !client_failures::draws(kind.name) && !changes::draws(kind.name) && !storage::draws(kind.name));
     let mut on: Vec<_> = kinds.filter(|kind| draws.chance(kind.name, ON, 50)).collect();
     // A run without a leader failover tests little.
     if !on.iter().any(|kind| FAILOVER_FAULTS.contains(&kind.name)) {

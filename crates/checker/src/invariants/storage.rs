@@ -2,7 +2,7 @@
 
 use super::Invariant;
 
-mod calm;
+mod active_faults;
 pub(super) mod compaction_keeps_latest_value;
 mod copies_miss_no_deletion;
 mod corruption_is_never_served;

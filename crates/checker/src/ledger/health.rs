@@ -145,12 +145,12 @@ impl Health {
     }
 
     /// Returns the time since which nothing has disturbed these nodes or the links between them. It may be ahead.
-    pub fn calm_since(&self, nodes: &[BrokerId]) -> u64 {
+    pub fn undisturbed_since(&self, nodes: &[BrokerId]) -> u64 {
         self.disturbances.iter().filter(|it| it.affects(nodes)).map(|it| it.until).max().unwrap_or(0)
     }
 
-    /// Like [`Self::calm_since`], for all nodes and clients.
-    pub fn all_calm_since(&self) -> u64 {
+    /// Like [`Self::undisturbed_since`], for all nodes and clients.
+    pub fn all_undisturbed_since(&self) -> u64 {
         self.disturbances.iter().map(|it| it.until).max().unwrap_or(0)
     }
 
@@ -343,14 +343,14 @@ impl Ledger {
                 && self.replica(broker, tp).is_some_and(|replica| replica.leading == Some(state.leader_epoch))
                 && (!self.has_coordinator(tp) || self.health.loaded.get(&(broker, tp)) == Some(&state.leader_epoch))
         });
-        let since = self.role_changed_at(broker, tp).max(self.health.calm_since(&[broker]));
+        let since = self.role_changed_at(broker, tp).max(self.health.undisturbed_since(&[broker]));
         if leads && !self.is_corrupt(broker, tp) && !self.has_permanent_loss(tp) { since } else { NEVER }
     }
 
     /// Returns the time since which a partition's leader and ISR have been able to commit records, or [`NEVER`].
     pub fn committing_since(&self, tp: TopicPartition) -> u64 {
         let isr = self.image.partition(tp).map(|state| &state.isr[..]).unwrap_or_default();
-        self.writable_since(tp).max(self.health.calm_since(isr)).max(self.waits_for_joining_until(tp))
+        self.writable_since(tp).max(self.health.undisturbed_since(isr)).max(self.waits_for_joining_until(tp))
     }
 
     /// Returns the time until which a disturbed follower outside the ISR may hold back the high watermark. A leader waits
@@ -364,7 +364,7 @@ impl Ledger {
             // It may have been in the ISR until the last change, and the fetches of an idle member have no events.
             let changed_at = self.health.changed_at.get(&tp).unwrap_or(&0);
             let recent_until = caught_up_at.max(changed_at) + self.health.replica_lag_max;
-            Some(recent_until.min(self.health.calm_since(&[leader, *id])))
+            Some(recent_until.min(self.health.undisturbed_since(&[leader, *id])))
         };
         let joining = state.replicas.iter().filter(|id| !state.isr.contains(id) && self.image.is_active(**id));
         joining.filter_map(until).max().unwrap_or(0)
@@ -396,7 +396,7 @@ impl Ledger {
             return NEVER;
         }
         nodes.extend(parties);
-        since.max(self.health.calm_since(&nodes))
+        since.max(self.health.undisturbed_since(&nodes))
     }
 }
 

@@ -14,11 +14,11 @@ impl TransactionHistory {
         self.report(AnomalyKind::CircularInformationFlow, &cycle, message);
     }
 
-    /// Returns the transactions that `name` read from. A read of its own records is an undecided read, and a forgiven
+    /// Returns the transactions that `name` read from. A read of its own records is an undecided read, and an exempted
     /// transaction may be read early, so neither is an edge.
     fn sources(&self, name: TransactionName) -> impl Iterator<Item = TransactionName> {
         let all = self.transactions[&name].read_from.iter().copied();
-        all.filter(move |source| *source != name && !self.forgiveness.contains(*source))
+        all.filter(move |source| *source != name && !self.exemptions.contains(*source))
     }
 
     /// Searches depth first for an edge that leads back to the current path.

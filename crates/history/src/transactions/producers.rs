@@ -194,7 +194,7 @@ impl TransactionHistory {
                     || unanswered.writes > instance.unanswered.writes
                     || transaction.late.earlier_write);
             let is_ended = error.code() == Some(ErrorCode::InvalidTxnState);
-            if has_repeated_commit || is_ended && self.forgive(name, LateEffect::Split) {
+            if has_repeated_commit || is_ended && self.exempt(name, LateEffect::Split) {
                 return true;
             }
         }

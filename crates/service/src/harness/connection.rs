@@ -156,7 +156,7 @@ impl ServiceConnection {
 }
 
 impl Interceptor for ServiceConnection {
-    /// `None` for a request of the tools, which is neither observed nor struck.
+    /// `None` for a request of the tools, which is neither observed nor subject to faults.
     type Note = Option<Arc<Note>>;
 
     fn topic_names(&self) -> &Lock<TopicNames> {

@@ -1,4 +1,4 @@
-//! Starts and ends the faults that strike a service.
+//! Starts and ends the faults of a service.
 
 use super::{Shared, State, instance::InstanceAction};
 use crate::gateway::{HostCommand, ProcessSignal};
@@ -25,7 +25,7 @@ pub struct MessageKey {
     pub api: ApiKey,
     pub instance: usize,
     pub topics: Vec<String>,
-    /// Whether it has nothing to do with the input. Only a fault that names its topic strikes it.
+    /// Whether it has nothing to do with the input. Only a fault that names its topic affects it.
     pub is_unrelated: bool,
 }
 
@@ -97,9 +97,9 @@ impl Shared {
         let description = match spec.target {
             TargetKind::Client => {
                 let picked = (step.amount().unwrap_or(1) - 1).rem_euclid(self.service.clients.into()) as usize + 1;
-                self.strike_process(state, spec.name, *instance.get_or_insert(picked))?
+                self.inject_process_fault(state, spec.name, *instance.get_or_insert(picked))?
             }
-            TargetKind::Messages => strike_messages(state, (index, step), instance)?,
+            TargetKind::Messages => inject_message_fault(state, (index, step), instance)?,
             _ => {
                 (state.aborts_due, instance) = (state.aborts_due + 1, None);
                 "write input in a transaction, and abort it".into()
@@ -109,7 +109,7 @@ impl Shared {
         Ok(StartedFault { id: state.last_fault, description, client: instance.map(|number| (before + number) as i32) })
     }
 
-    fn strike_process(&self, state: &mut State, name: &str, instance: usize) -> Result<String, &'static str> {
+    fn inject_process_fault(&self, state: &mut State, name: &str, instance: usize) -> Result<String, &'static str> {
         let (own, fault) = (&mut state.instances[instance], Some(state.last_fault));
         if !state.journal.instances[&instance].is_running || own.has_been_stopped {
             return Err("the instance is not running");
@@ -155,7 +155,7 @@ impl Shared {
     }
 }
 
-fn strike_messages(
+fn inject_message_fault(
     state: &mut State,
     (index, step): (usize, &TimelineStep),
     instance: Option<usize>,

@@ -77,7 +77,7 @@ impl ClientsFollowMetadata {
         for entry in exchange.answers().into_iter().filter(|entry| REDIRECTIONS.contains(&entry.error())) {
             let what = format!("{exchange} has got {} for {entry}", entry.error());
             let (first, last) = self.repetitions.entry((client, what.clone())).or_insert((now, now));
-            let quiet_since = health.all_calm_since().max(health.metadata_changed_at).max(health.injects_until);
+            let quiet_since = health.all_undisturbed_since().max(health.metadata_changed_at).max(health.injects_until);
             // A leader that cannot open its log gives the same errors to a client that has the right metadata.
             let has_leaders = ledger.image.partitions().all(|(tp, state)| {
                 state.leader.and_then(|id| ledger.replica(id, tp)?.leading) == Some(state.leader_epoch)

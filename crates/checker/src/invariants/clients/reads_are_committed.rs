@@ -2,14 +2,14 @@
 //! unclean leader election, only the leaders since that election count (KIP-392).
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use protocol::ids::Offset;
 
 /// Detects reads of uncommitted records.
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_are_committed",
     description: "34: consumers read only committed records",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 

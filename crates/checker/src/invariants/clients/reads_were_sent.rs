@@ -2,13 +2,13 @@
 //! any amount of data loss: records may disappear, but are never fabricated.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent};
 
 /// Detects consumed records that no producer sent to that partition.
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_were_sent",
     description: "68: every consumed record was produced to the partition that it was read from",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)
 };

@@ -2,13 +2,13 @@
 //! that are not retriable or are returned before the append, after which a correct client fails the send).
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent};
 
 /// Detects reads of records whose send failed definitively.
 pub const INVARIANT: Invariant = Invariant {
     name: "rejected_records_are_never_read",
     description: "36: a rejected record is never read",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)
 };

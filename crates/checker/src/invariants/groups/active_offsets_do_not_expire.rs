@@ -7,7 +7,7 @@
 //! coordinator's metadata at the time of the commit determines that topic. The exemption does not extend to a later
 //! topic of the same name.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use groups::{
     ids::{GroupId, TopicName},
@@ -24,7 +24,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "active_offsets_do_not_expire",
     description: "58: a group's offsets are retained while a member subscribes to the topic, or a transaction has one \
                   pending",
-    reliance: Reliance::Group,
+    exempts: ExemptionScope::Group,
     ..Invariant::stateful::<ActiveOffsetsDoNotExpire>(&[EventKind::Replica])
 };
 

@@ -7,7 +7,7 @@
 //! in the log do not show such a rejoin, but the member's requests do.
 
 use crate::event::{Exchange, GroupMember, MemberAction, MemberEvent};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::{OffsetsAction, ReplicaEvent};
 use groups::record::{CommittedOffset, CurrentAssignmentValue, Record};
 use protocol::{
@@ -23,7 +23,7 @@ const REMOVED: i32 = i32::MAX;
 pub const INVARIANT: Invariant = Invariant {
     name: "commits_are_fenced",
     description: "55: an offset commit with a stale generation or member epoch is never accepted",
-    reliance: Reliance::Group,
+    exempts: ExemptionScope::Group,
     ..Invariant::stateful::<CommitsAreFenced>(&[EventKind::Member, EventKind::Replica, EventKind::Exchange])
 };
 

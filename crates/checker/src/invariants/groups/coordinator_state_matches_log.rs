@@ -5,7 +5,7 @@
 //! A batch that no coordinator wrote has no effect on group state. Exemption: after a failed write to the partition,
 //! part of the write may be in the log although the coordinator never reported it, so its contents are unknown.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{BatchContents, Exemption};
 use broker_event::ReplicaEvent;
 use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
@@ -17,7 +17,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "coordinator_state_matches_log",
     description: "59: a coordinator loads the group state that was written, with or without compaction",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateful::<CoordinatorStateMatchesLog>(&[EventKind::Replica, EventKind::Log])
 };
 

@@ -3,7 +3,7 @@
 //! assignment is persisted before the SyncGroup response; KIP-848: and before the heartbeat response).
 
 use crate::event::{MemberAction, MemberEvent};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use groups::{ids::MemberEpoch, record::Record};
 use protocol::ids::Offset;
@@ -12,7 +12,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "generations_advance",
     description: "56: a group's generation or epoch never decreases, and is committed before a member receives it",
-    reliance: Reliance::Group,
+    exempts: ExemptionScope::Group,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Member], check)
 };
 

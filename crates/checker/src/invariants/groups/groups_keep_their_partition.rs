@@ -4,7 +4,7 @@
 //!
 //! There are no exemptions: the controller rejects adding partitions to `__consumer_offsets`.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::{OffsetsAction, ReplicaEvent};
 use groups::ids::GroupId;
 use protocol::ids::TopicPartition;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_keep_their_partition",
     description: "60: a group stays in one partition of __consumer_offsets, with its members and offsets",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<GroupsKeepTheirPartition>(&[EventKind::Replica])
 };
 

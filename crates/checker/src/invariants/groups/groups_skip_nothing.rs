@@ -13,7 +13,7 @@
 //! - The group has stopped at a transaction that hangs because faults destroyed its marker or its state.
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance, RunEnd};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, RunEnd};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use groups::record::Record;
@@ -28,7 +28,7 @@ use storage::event::{AppendOrigin, LogEvent};
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_skip_nothing",
     description: "71: a group commits only offsets that it has read up to, and eventually reads every record",
-    reliance: Reliance::Group,
+    exempts: ExemptionScope::Group,
     ..Invariant::stateful::<GroupsSkipNothing>(&[
         EventKind::Replica,
         EventKind::Client,

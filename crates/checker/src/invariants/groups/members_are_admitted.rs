@@ -5,13 +5,13 @@
 //! as terminated instead.
 
 use crate::event::{MemberAction, MemberEvent};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 
 /// Detects group members that a coordinator rejects without cause.
 pub const INVARIANT: Invariant = Invariant {
     name: "members_are_admitted",
     description: "91: a coordinator admits every member that follows the group protocol",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Member], check)
 };
 

@@ -7,7 +7,7 @@
 //! because the client then drops the older commits that it has not sent yet.
 
 use crate::event::{CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use groups::record::CommittedOffset;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub const INVARIANT: Invariant = Invariant {
     name: "offset_commits_are_durable",
     description: "57: an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one",
-    reliance: Reliance::Group,
+    exempts: ExemptionScope::Group,
     ..Invariant::stateful::<OffsetCommitsAreDurable>(&[EventKind::Member])
 };
 

@@ -10,7 +10,7 @@
 //!   OffsetCommit has no topic ids before version 10, so the coordinator cannot distinguish the two topics.
 
 use crate::event::{GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use groups::record::CommittedOffset;
 use protocol::ids::BrokerId;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 pub const INVARIANT: Invariant = Invariant {
     name: "offsets_belong_to_topic",
     description: "58: fetched offsets belong to the topic that currently has the name",
-    reliance: Reliance::Group,
+    exempts: ExemptionScope::Group,
     ..Invariant::stateful::<OffsetsBelongToTopic>(&[EventKind::Member])
 };
 

@@ -2,7 +2,7 @@
 //! all committed records of its partition (`CoordinatorRuntime.scheduleLoadOperation`).
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::{ReplicaEvent, TransactionEvent};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub const INVARIANT: Invariant = Invariant {
     name: "one_coordinator",
     description: "60: a coordinator writes only after it has loaded its whole partition in the current leader epoch",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateful::<OneCoordinator>(&[EventKind::Replica, EventKind::Simulator])
 };
 

@@ -3,7 +3,7 @@
 //! KAFKA-16147; Kafka's `ConsumerCoordinator` for classic groups).
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use groups::record::Record;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const INVARIANT: Invariant = Invariant {
     name: "one_owner",
     description: "54: within a generation, each partition is consumed by at most one member",
-    reliance: Reliance::Group,
+    exempts: ExemptionScope::Group,
     ..Invariant::stateful::<OneOwner>(&[EventKind::Replica, EventKind::Member, EventKind::Client])
 };
 

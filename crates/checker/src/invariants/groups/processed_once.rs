@@ -6,7 +6,7 @@
 //! moves the offset back, and the records in between may be processed again.
 
 use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use groups::record::{CommittedOffset, Record};
@@ -23,7 +23,7 @@ type OffsetKey = (String, String, PartitionIndex);
 pub const INVARIANT: Invariant = Invariant {
     name: "processed_once",
     description: "71: a group that commits before it processes never processes a record twice",
-    reliance: Reliance::Group,
+    exempts: ExemptionScope::Group,
     ..Invariant::stateful::<ProcessedOnce>(&[EventKind::Replica, EventKind::Client, EventKind::Member])
 };
 

@@ -5,7 +5,7 @@
 //!
 //! Exemption: the coordinator has no offset because its topic was deleted.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::{OffsetsAction, ReplicaEvent};
 use groups::record::{CommittedOffset, Record};
 use protocol::ids::Offset;
@@ -14,7 +14,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "served_offsets_match_log",
     description: "57: a group's offset is the last one in the log that is neither aborted nor pending",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -4,7 +4,7 @@
 //!
 //! A pending offset does not count once a later record with its key has taken effect, or its topic is deleted.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::{OffsetsAction, ReplicaEvent};
 use groups::record::Record;
 use protocol::ids::Offset;
@@ -13,7 +13,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "stable_offsets_are_decided",
     description: "61: an offset fetch with require_stable returns no offset that an open transaction can still change",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

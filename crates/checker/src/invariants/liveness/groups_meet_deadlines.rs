@@ -37,14 +37,14 @@ fn serving_since(ledger: &Ledger, group: &str, client: Option<BrokerId>) -> u64 
     };
     let parties: Vec<BrokerId> =
         ledger.image.partition(tp).and_then(|it| it.leader).into_iter().chain(client).collect();
-    ledger.committing_since(tp).max(ledger.health.calm_since(&parties))
+    ledger.committing_since(tp).max(ledger.health.undisturbed_since(&parties))
 }
 
 /// Like [`serving_since`], for the broker that a client has asked. A former coordinator may not know that it is one
 /// for as long as any fault lasts.
 fn answering_since(ledger: &Ledger, group: &str, client: Option<BrokerId>, asked: BrokerId) -> u64 {
     let coordinator = ledger.offsets_partition(group).and_then(|tp| ledger.image.partition(tp)?.leader);
-    let informed_since = if coordinator == Some(asked) { 0 } else { ledger.health.all_calm_since() };
+    let informed_since = if coordinator == Some(asked) { 0 } else { ledger.health.all_undisturbed_since() };
     serving_since(ledger, group, client).max(informed_since)
 }
 
@@ -97,7 +97,9 @@ impl GroupsMeetDeadlines {
         let name = exchange.request().text("group_id");
         let Some(group) = ledger.sessions.groups.get(name).filter(|_| was_alone) else { return Ok(()) };
         // A broker that loses power drops the request without closing the connection, and the client times out.
-        if exchange.response().is_none() && ledger.health.calm_since(&[exchange.broker, client]) > exchange.sent_at {
+        if exchange.response().is_none()
+            && ledger.health.undisturbed_since(&[exchange.broker, client]) > exchange.sent_at
+        {
             return Ok(());
         }
         let since = answering_since(ledger, name, Some(client), exchange.broker).max(exchange.sent_at);

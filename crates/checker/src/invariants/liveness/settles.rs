@@ -1,13 +1,13 @@
 //! Pure. Liveness: after all faults are healed and before the run's deadline, the cluster has an active controller,
 //! every partition has a leader and a full ISR, and new records can be produced and consumed.
 
-use crate::invariants::{InHistory, Invariant, Ledger, Reliance, RunEnd};
+use crate::invariants::{ExemptionScope, InHistory, Invariant, Ledger, RunEnd};
 
 /// Reports a cluster that did not recover before the deadline.
 pub const INVARIANT: Invariant = Invariant {
     name: "settles",
     description: "70: after all faults are healed, the cluster recovers before the deadline",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     in_history: InHistory::Always,
     ..Invariant::at_end(at_end)
 };

@@ -51,7 +51,8 @@ impl Phase {
             if !parties.iter().all(|broker| has_known_leaders(ledger, *broker, [log, tp])) {
                 return None;
             }
-            since = since.max(ledger.committing_since(tp).min(marked_at)).max(ledger.health.calm_since(&parties));
+            since =
+                since.max(ledger.committing_since(tp).min(marked_at)).max(ledger.health.undisturbed_since(&parties));
         }
         Some(since)
     }

@@ -2,7 +2,7 @@
 //! below its high watermark in the epoch of the append, and on at least `min.insync.replicas` replicas (Redpanda
 //! #3003).
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Replica;
 use broker_event::ReplicaEvent;
 use protocol::ids::BrokerId;
@@ -13,7 +13,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "acknowledged_is_replicated",
     description: "20: a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas \
                   replicas",
-    reliance: Reliance::ReplicaBatches,
+    exempts: ExemptionScope::ReplicaBatches,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -6,7 +6,7 @@
 //! which discards the records that the elected replica is missing.
 
 use crate::event::{ClusterEvent, DiskChange};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};
 use broker_event::ReplicaEvent;
 use metadata::record::LeaderRecoveryState;
@@ -33,7 +33,7 @@ enum Loss {
 pub const INVARIANT: Invariant = Invariant {
     name: "committed_copies_survive",
     description: "78: no surviving copy of a committed record is destroyed",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Log, EventKind::Simulator],
     ..Invariant::stateful::<CommittedCopiesSurvive>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };

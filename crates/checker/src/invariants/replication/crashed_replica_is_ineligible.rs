@@ -3,7 +3,7 @@
 //! watermark and the leader epoch start offset. A declared unclean election is the exception (KIP-903, KIP-966).
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, Offset, TopicPartition};
@@ -14,7 +14,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "crashed_replica_is_ineligible",
     description: "21: a broker that restarts after a crash cannot be elected until it has caught up",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
     precheck_kinds: &EventKind::ALL,
     ..Invariant::stateful::<CrashedReplicaIsIneligible>(&[

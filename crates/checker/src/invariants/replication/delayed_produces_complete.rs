@@ -6,7 +6,7 @@
 //! node.
 
 use crate::event::{ClusterEvent, Impairment};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ type Wait = (u64, BrokerId, TopicPartition, Offset, u64);
 pub const INVARIANT: Invariant = Invariant {
     name: "delayed_produces_complete",
     description: "73: a produce request that waits for the ISR gets a response by its timeout",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::ALL,
     ..Invariant::stateful::<DelayedProducesComplete>(&[EventKind::Replica, EventKind::Simulator])
 };

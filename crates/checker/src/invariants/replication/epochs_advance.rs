@@ -3,7 +3,7 @@
 //! and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub const INVARIANT: Invariant = Invariant {
     name: "epochs_advance",
     description: "6: the partition epoch increases by one with each change, and the leader epoch with each new leader",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<EpochsAdvance>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };
 

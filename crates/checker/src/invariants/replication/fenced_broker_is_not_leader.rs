@@ -2,7 +2,7 @@
 //! an ISR nor a leader (KIP-841). The records of one controller operation are applied together, so the check runs at
 //! the first event with a later timestamp.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use metadata::record::Record;
 use protocol::ids::BrokerId;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 pub const INVARIANT: Invariant = Invariant {
     name: "fenced_broker_is_not_leader",
     description: "8: a broker that is fenced or shutting down is neither a leader nor in an ISR",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::ALL,
     ..Invariant::stateful::<FencedBrokerIsNotLeader>(&[EventKind::Replica, EventKind::Controller])
 };

@@ -4,7 +4,7 @@
 //! A replica accepts the gaps in its log when it is elected, but the ledger takes them as lost only once it leads. If
 //! it stops in between, its high watermark may pass a gap.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use metadata::record::Record;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 pub const INVARIANT: Invariant = Invariant {
     name: "follower_high_watermark_is_committed",
     description: "23: a follower has only committed records below its high watermark",
-    reliance: Reliance::ReplicaBatches,
+    exempts: ExemptionScope::ReplicaBatches,
     ..Invariant::stateful::<FollowerHighWatermarkIsCommitted>(&[EventKind::Replica, EventKind::Controller])
 };
 

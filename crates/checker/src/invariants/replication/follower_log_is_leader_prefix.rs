@@ -4,7 +4,7 @@
 //! The whole log is compared at the follower's first append in a leader epoch. After that, only each new batch is
 //! compared.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -22,7 +22,7 @@ struct FollowerState {
 pub const INVARIANT: Invariant = Invariant {
     name: "follower_log_is_leader_prefix",
     description: "18: when a follower appends, its log is a prefix of its leader's log",
-    reliance: Reliance::ReplicaBatches,
+    exempts: ExemptionScope::ReplicaBatches,
     ..Invariant::stateful::<FollowerLogIsLeaderPrefix>(&[EventKind::Log, EventKind::Replica])
 };
 

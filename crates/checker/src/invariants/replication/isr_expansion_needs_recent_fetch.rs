@@ -3,7 +3,7 @@
 //! follower fetches).
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ const SLACK: u64 = 1_000_000_000;
 pub const INVARIANT: Invariant = Invariant {
     name: "isr_expansion_needs_recent_fetch",
     description: "15: a follower is added to the ISR only if it has fetched recently",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<IsrExpansionNeedsRecentFetch>(&[EventKind::Replica, EventKind::Fetch, EventKind::Simulator])
 };
 

@@ -2,7 +2,7 @@
 //! After a failure, another replica leads or the partition has no leader (KIP-112, KIP-858). The records of one
 //! controller operation are applied together, so the check runs at the first event with a later timestamp.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, DirectoryId};
 
@@ -10,7 +10,7 @@ use protocol::ids::{BrokerId, DirectoryId};
 pub const INVARIANT: Invariant = Invariant {
     name: "leader_has_directory",
     description: "85: a replica in a failed log directory is never the leader",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::ALL,
     ..Invariant::stateful::<LeaderHasDirectory>(&[EventKind::Replica, EventKind::Controller])
 };

@@ -1,14 +1,14 @@
 //! Pure. Quorum superset: the maximal ISR, which a leader waits for, includes every replica that the controller could
 //! elect (KIP-497, KIP-966).
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 
 /// Compares a leader's maximal ISR with the controller's ISR and ELR whenever the high watermark advances.
 pub const INVARIANT: Invariant = Invariant {
     name: "maximal_isr_is_superset",
     description: "14: a leader's maximal ISR includes every replica that the controller could elect",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

@@ -3,7 +3,7 @@
 //! restore a broker may have an image of the lost history, but never a mix of the two histories.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use metadata::event::ControllerEvent;
 use metadata::record::Record;
@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 pub const INVARIANT: Invariant = Invariant {
     name: "metadata_prefixes_agree",
     description: "5: all nodes apply the same metadata records in the same order",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<MetadataPrefixesAgree>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };
 

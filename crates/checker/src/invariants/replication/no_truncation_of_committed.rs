@@ -14,7 +14,7 @@
 //!   reveal that the start of a leader epoch has moved within a gap (`crates/storage/src/lib.rs`).
 
 use crate::event::{ClusterEvent, DiskChange};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};
 use broker_event::ReplicaEvent;
 use metadata::record::ConfigResource;
@@ -26,7 +26,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "no_truncation_of_committed",
     description: "17: no replica truncates a committed batch",
-    reliance: Reliance::ReplicaBatches,
+    exempts: ExemptionScope::ReplicaBatches,
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<NoTruncationOfCommitted>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };

@@ -2,7 +2,7 @@
 //! gets a larger epoch (KIP-631, KIP-903).
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerEpoch, BrokerId};
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub const INVARIANT: Invariant = Invariant {
     name: "one_broker_epoch",
     description: "7: a broker epoch identifies one incarnation of one broker",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
     ..Invariant::stateful::<OneBrokerEpoch>(&[EventKind::Replica, EventKind::Simulator])
 };

@@ -1,14 +1,14 @@
 //! Pure. Log matching: below its high watermark, a replica's log is byte-identical to the committed log (KIP-101,
 //! KIP-279).
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 
 /// Compares a replica's log with the committed log on every high watermark update.
 pub const INVARIANT: Invariant = Invariant {
     name: "prefixes_agree",
     description: "13: below the high watermark all replicas hold the same batches",
-    reliance: Reliance::ReplicaBatches,
+    exempts: ExemptionScope::ReplicaBatches,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

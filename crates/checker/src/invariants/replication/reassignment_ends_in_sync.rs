@@ -2,7 +2,7 @@
 //! below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas, and does not take away
 //! the leader together with every other in-sync replica.
 
-use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 pub const INVARIANT: Invariant = Invariant {
     name: "reassignment_ends_in_sync",
     description: "22: a reassignment completes only when all target replicas are in the ISR",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 

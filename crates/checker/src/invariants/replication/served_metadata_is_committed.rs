@@ -1,7 +1,7 @@
 //! Pure. No node acts on uncommitted metadata. A broker applies only records that a controller has already applied, and
 //! a controller response (a registration or an ISR change) reflects only applied records (KIP-631).
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use metadata::event::ControllerEvent;
 use protocol::ids::MetadataOffset;
@@ -10,7 +10,7 @@ use protocol::ids::MetadataOffset;
 pub const INVARIANT: Invariant = Invariant {
     name: "served_metadata_is_committed",
     description: "4: no response or image reflects metadata that is not committed and applied",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
     ..Invariant::stateful::<ServedMetadataIsCommitted>(&[EventKind::Replica, EventKind::Controller])
 };

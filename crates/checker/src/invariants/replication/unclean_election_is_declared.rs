@@ -1,7 +1,7 @@
 //! Pure. An elected leader is an active broker from the ISR or ELR, unless the same record declares an unclean leader
 //! election by marking the partition as recovering (KIP-966).
 
-use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 pub const INVARIANT: Invariant = Invariant {
     name: "unclean_election_is_declared",
     description: "10: an elected leader is active, and is in the ISR or ELR unless the election is declared unclean",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 

@@ -3,7 +3,7 @@
 //! place of the old one in a single step: the two majorities might then share no copy of the log.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, DirectoryId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const INVARIANT: Invariant = Invariant {
     name: "voters_change_one_at_a_time",
     description: "5: all controllers commit the same voter changes, and each adds or removes one voter",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<VotersChangeOneAtATime>(&[EventKind::Controller, EventKind::Simulator])
 };
 

@@ -8,7 +8,7 @@
 //! Source: `StandardAuthorizerData`, `KafkaApis`, `ControllerApis`; KIP-11, KIP-590, KIP-801.
 
 use crate::event::{TenantEvent, TenantReply};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 use groups::record::Record as GroupRecord;
 use metadata::record::Record;
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 pub const INVARIANT: Invariant = Invariant {
     name: "access_needs_permission",
     description: "93: a client without a permission receives no record and changes nothing",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<AccessNeedsPermission>(&[EventKind::Tenant, EventKind::Controller, EventKind::Replica])
 };
 

@@ -5,7 +5,7 @@
 //! Source: `LogValidator`, `ProduceRequest.validateRecords`, `KafkaApis.handleProduceRequest` (`Topic.isInternal`).
 
 use crate::event::{ClientEvent, RawReply, RawRequest};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use protocol::error_code::ErrorCode;
 
 /// Checks the broker's responses to the raw protocol client.
@@ -13,7 +13,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "bad_requests_are_rejected",
     description: "80: malformed batches and client writes to internal topics are rejected, and large requests are \
                   served",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 

@@ -5,13 +5,13 @@
 //! Source: `StandardAuthorizerData`; KIP-801 (a broker serves clients only once it has loaded the ACLs).
 
 use crate::event::{TenantEvent, TenantReply};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 
 /// Compares each denial that a tenant gets with the reference model.
 pub const INVARIANT: Invariant = Invariant {
     name: "denials_are_justified",
     description: "94: a client that has the permission is not denied",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Tenant], check)
 };
 

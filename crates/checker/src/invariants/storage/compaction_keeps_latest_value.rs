@@ -11,7 +11,9 @@
 //! drain would have read any other record. That tombstone also needs a later unseen offset.
 
 use crate::event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Reliance, RunEnd};
+use crate::invariants::{
+    AnyEvent, Check, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, RunEnd,
+};
 use crate::ledger::{Exemption, Visibility};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
@@ -58,7 +60,7 @@ impl PartitionHistory {
 pub const INVARIANT: Invariant = Invariant {
     name: "compaction_keeps_latest_value",
     description: "63, 65: compaction keeps each key's latest record and unexpired tombstones, and resurrects no value",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     in_history: InHistory::WithoutDeletion,
     ..Invariant::stateful::<CompactionKeepsLatestValue>(&[
         EventKind::Log,

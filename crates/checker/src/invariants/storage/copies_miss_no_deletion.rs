@@ -11,7 +11,7 @@
 //! future replica then copies the same records.
 
 use crate::event::{ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::{DirectoryAction, ReplicaEvent};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -39,7 +39,7 @@ struct KeyHistory {
 pub const INVARIANT: Invariant = Invariant {
     name: "copies_miss_no_deletion",
     description: "132: a copy of a compacted log gets the tombstone or marker of each record that it has",
-    reliance: Reliance::Partition,
+    exempts: ExemptionScope::Partition,
     ..Invariant::stateful::<CopiesMissNoDeletion>(&[
         EventKind::Log,
         EventKind::Replica,

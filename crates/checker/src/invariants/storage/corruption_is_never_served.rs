@@ -8,7 +8,7 @@
 //! leader was corrupted.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -22,7 +22,7 @@ const IN_FLIGHT_MAX: u64 = 30_000_000_000;
 pub const INVARIANT: Invariant = Invariant {
     name: "corruption_is_never_served",
     description: "68: a broker detects on-disk corruption and never sends it to a client or follower",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<CorruptionIsNeverServed>(&[EventKind::Log, EventKind::Replica, EventKind::Client])
 };
 

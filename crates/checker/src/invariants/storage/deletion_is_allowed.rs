@@ -7,7 +7,7 @@
 //!   live at the time later becomes leader with the deleted records.
 
 use crate::event::{ClientEvent, ClusterEvent, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use metadata::record::{ConfigResource, Record};
@@ -23,7 +23,7 @@ const IN_FLIGHT_MAX: u64 = 40_000_000_000;
 pub const INVARIANT: Invariant = Invariant {
     name: "deletion_is_allowed",
     description: "62: only committed records are deleted, by retention or on request, and they stay deleted",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<DeletionIsAllowed>(&[
         EventKind::Log,
         EventKind::Replica,

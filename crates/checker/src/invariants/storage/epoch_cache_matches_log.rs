@@ -2,7 +2,7 @@
 //! log. At most one more entry may start at the log end offset, for a leader that has not appended yet, and not if the
 //! log was just truncated there (`LeaderEpochFileCache`).
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, CompactionHistory, Replica};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "epoch_cache_matches_log",
     description: "19: a log's leader epoch cache matches its batches",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<EpochCacheMatchesLog>(&[EventKind::Log])
 };
 

@@ -2,7 +2,7 @@
 //! reopened. The contents of the device are unknown, and a later successful fsync does not cover the dropped pages
 //! (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::observe::Event;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "failure_is_final",
     description: "69: after a failed write or sync, a log accepts no appends or syncs until it is reopened",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<FailureIsFinal>(&[EventKind::Log])
 };
 

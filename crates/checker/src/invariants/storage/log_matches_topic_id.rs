@@ -1,7 +1,7 @@
 //! Pure. Topic recreation: a log that is opened for a topic holds only records that were written under that topic id,
 //! and none from an earlier topic of the same name (KAFKA-14616).
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeSet;
 use storage::event::LogEvent;
@@ -10,7 +10,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "log_matches_topic_id",
     description: "24: a log holds only records of its topic id, never those of an earlier topic of the same name",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<LogMatchesTopicId>(&[EventKind::Log])
 };
 

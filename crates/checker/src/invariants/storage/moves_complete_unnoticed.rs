@@ -4,9 +4,9 @@
 //! A failing disk or a corrupt log may end a move. A throttled move has no deadline, because records may arrive faster
 //! than its throttle allows. A Produce request may fail only if the last step of the move has stalled.
 
-use super::calm::Calm;
+use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::{DirectoryAction, ReplicaEvent};
 use protocol::ids::{BrokerId, TopicPartition};
@@ -24,13 +24,13 @@ const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 pub const INVARIANT: Invariant = Invariant {
     name: "moves_complete_unnoticed",
     description: "130: a move between log directories completes, and fails no Produce request",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<MovesCompleteUnnoticed>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };
 
 #[derive(Default)]
 struct MovesCompleteUnnoticed {
-    calm: Calm,
+    faults: ActiveFaults,
     /// The start time of each move that must complete, in nanoseconds.
     moves: BTreeMap<(BrokerId, TopicPartition), u64>,
     /// The time at which each log was last frozen, in nanoseconds.
@@ -46,7 +46,7 @@ impl MovesCompleteUnnoticed {
     ) -> Result<(), String> {
         let (broker, tp) = key;
         match action {
-            DirectoryAction::MoveStarted if !self.calm.has_disk_errors(broker) => {
+            DirectoryAction::MoveStarted if !self.faults.has_disk_errors(broker) => {
                 self.moves.insert(key, ledger.now);
             }
             DirectoryAction::Moved | DirectoryAction::MoveCancelled => drop(self.moves.remove(&key)),
@@ -68,7 +68,7 @@ impl MovesCompleteUnnoticed {
 
     fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
         let deadline = MOVE_MAX_NS + ledger.failover_allowance;
-        let is_late = |(_, since): &(_, &u64)| self.calm.duration(**since, ledger.now) > deadline;
+        let is_late = |(_, since): &(_, &u64)| self.faults.fault_free_for(**since, ledger.now) > deadline;
         let Some((&(broker, tp), _)) = self.moves.iter().find(is_late) else { return Ok(()) };
         self.moves.remove(&(broker, tp));
         let is_slowed = ledger.is_corrupt(broker, tp) || ledger.server_properties.contains(THROTTLE);
@@ -90,12 +90,12 @@ impl Check for MovesCompleteUnnoticed {
             }
             AnyEvent::Log(LogEvent::Deleted { partition }) => drop(self.moves.remove(&(observed.broker, *partition))),
             AnyEvent::Simulator(event) => {
-                self.calm.observe(observed.at, event);
+                self.faults.observe(observed.at, event);
                 if let ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } = event {
                     // The next incarnation starts the move again.
                     self.moves.retain(|(id, _), _| id.0 != *broker);
                 }
-                self.moves.retain(|(id, _), _| !self.calm.has_disk_errors(*id));
+                self.moves.retain(|(id, _), _| !self.faults.has_disk_errors(*id));
             }
             _ => {}
         }

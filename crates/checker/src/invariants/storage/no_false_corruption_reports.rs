@@ -2,14 +2,14 @@
 //! injected into it. Re-replicating an intact replica would mask another bug, such as an incorrect epoch end offset
 //! (KIP-279).
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 
 /// Detects false reports of log corruption.
 pub const INVARIANT: Invariant = Invariant {
     name: "no_false_corruption_reports",
     description: "68: a replica is reported as corrupt only if its data was corrupted",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -2,13 +2,13 @@
 //! other reason removes a healthy replica or controller from the cluster.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 
 /// Detects unjustified process exits.
 pub const INVARIANT: Invariant = Invariant {
     name: "node_runs_until_stopped",
     description: "90: a node exits without being stopped only if its disks fail",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Simulator], check)
 };
 

@@ -1,14 +1,14 @@
 //! Pure. A broker returns `OFFSET_OUT_OF_RANGE` only for an offset below its log start offset or, as leader, beyond its
 //! log end offset (KIP-392, KAFKA-9543). The error makes a consumer reset its position.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 
 /// Detects spurious `OFFSET_OUT_OF_RANGE` errors.
 pub const INVARIANT: Invariant = Invariant {
     name: "out_of_range_is_justified",
     description: "37: OFFSET_OUT_OF_RANGE is never returned for an offset that exists",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

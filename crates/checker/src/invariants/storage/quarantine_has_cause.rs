@@ -9,9 +9,9 @@
 //! - A follower outside the ISR starts its copy of a compacted log again.
 //! - The broker finds two logs of a partition, and the other one has every record of this one.
 
-use super::calm::Calm;
+use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
 use broker_event::{DirectoryAction, ReplicaEvent};
 use metadata::record::{LeaderRecoveryState, Record};
@@ -26,7 +26,7 @@ const KEPT_MAX_NS: u64 = 5_000_000_000;
 pub const INVARIANT: Invariant = Invariant {
     name: "quarantine_has_cause",
     description: "131: a broker quarantines records only with a cause, and deletes them once its replica is repaired",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<QuarantineHasCause>(&[
         EventKind::Log,
         EventKind::Replica,
@@ -37,7 +37,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct QuarantineHasCause {
-    calm: Calm,
+    faults: ActiveFaults,
     /// The partitions that have had an unclean election.
     elected_uncleanly: BTreeSet<TopicPartition>,
     /// The partitions that have had a corrupt replica.
@@ -64,7 +64,7 @@ impl QuarantineHasCause {
         let is_replaceable = replica.missing.iter().all(|(from, _)| *from < ledger.true_high_watermark(tp));
         let has_gap = !replica.missing.is_empty();
         let is_damaged = has_gap || ledger.is_corrupt(broker, tp);
-        if state.is_some() && is_damaged && is_replaceable && !self.calm.has_disk_errors(broker) {
+        if state.is_some() && is_damaged && is_replaceable && !self.faults.has_disk_errors(broker) {
             self.repairs.insert((broker, tp), None);
         }
         let has_cause = match state {
@@ -88,7 +88,7 @@ impl QuarantineHasCause {
             let is_in_sync = ledger.image.partition(*tp).is_some_and(|state| state.isr.contains(broker));
             *repaired_at = (is_in_sync && !ledger.is_corrupt(*broker, *tp)).then(|| repaired_at.unwrap_or(ledger.now));
             if repaired_at
-                .is_some_and(|at| self.calm.duration(at, ledger.now) > KEPT_MAX_NS + ledger.failover_allowance)
+                .is_some_and(|at| self.faults.fault_free_for(at, ledger.now) > KEPT_MAX_NS + ledger.failover_allowance)
             {
                 return Err(format!("{tp}: broker {broker} is repaired and in sync, but keeps its quarantined data"));
             }
@@ -113,7 +113,7 @@ impl QuarantineHasCause {
                 self.served.retain(|(id, _)| id.0 != *broker);
                 self.repairs.retain(|(id, _), _| id.0 != *broker);
             }
-            _ => self.repairs.retain(|(id, _), _| !self.calm.has_disk_errors(*id)),
+            _ => self.repairs.retain(|(id, _), _| !self.faults.has_disk_errors(*id)),
         }
     }
 }
@@ -152,7 +152,7 @@ impl Check for QuarantineHasCause {
             ) => drop(self.served.insert((broker, *partition))),
             AnyEvent::Log(LogEvent::Cleaned { partition, .. }) => drop(self.compacted.insert(*partition)),
             AnyEvent::Simulator(event) => {
-                self.calm.observe(observed.at, event);
+                self.faults.observe(observed.at, event);
                 self.cluster_event(event);
             }
             _ => {}

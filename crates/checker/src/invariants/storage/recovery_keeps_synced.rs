@@ -2,7 +2,7 @@
 //! have before.
 
 use crate::event::{ClusterEvent, DiskChange};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Node};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "recovery_keeps_synced",
     description: "66: log recovery keeps all synced records and adds none that were not written",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<RecoveryKeepsSynced>(&[EventKind::Log, EventKind::Simulator])
 };

@@ -2,7 +2,7 @@
 //! before it truncates them or leaves the assignment. An operator who chose to continue without them may still want to
 //! recover them.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
 use broker_event::{DirectoryAction, ReplicaEvent};
 use metadata::record::LeaderRecoveryState;
@@ -17,7 +17,7 @@ type BatchIdentity = (Offset, LeaderEpoch, u32);
 pub const INVARIANT: Invariant = Invariant {
     name: "truncated_data_is_quarantined",
     description: "87: a follower quarantines committed records that its leader is missing before it removes them",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Replica, EventKind::Log],
     ..Invariant::stateful::<TruncatedDataIsQuarantined>(&[EventKind::Replica, EventKind::Log])
 };

@@ -3,7 +3,7 @@
 //! of the recovery.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Node;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "unflushed_data_is_recovered",
     description: "67: after an unclean shutdown, log recovery scans every batch that may not be durable",
-    reliance: Reliance::Nothing,
+    exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<UnflushedDataIsRecovered>(&[EventKind::Log, EventKind::Simulator])
 };

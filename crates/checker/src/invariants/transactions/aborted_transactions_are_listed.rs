@@ -5,7 +5,7 @@
 //! A transaction needs no entry for batches that compaction has emptied. Its entry may start at a later batch if the
 //! earlier ones were removed.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, CommittedLog};
 use broker_event::ReplicaEvent;
 use protocol::{
@@ -17,7 +17,7 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "aborted_transactions_are_listed",
     description: "49: a read_committed fetch lists exactly the aborted transactions in its batches",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

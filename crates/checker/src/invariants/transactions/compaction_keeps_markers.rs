@@ -3,7 +3,7 @@
 //! transaction (KAFKA-14055, KIP-534). Compaction also stays below the last stable offset.
 
 use crate::invariants::{
-    AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance,
+    AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent,
     storage::compaction_keeps_latest_value::delete_retention_ms,
 };
 use crate::ledger::Exemption;
@@ -16,7 +16,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "compaction_keeps_markers",
     description: "64: compaction stays below the last stable offset, and a marker outlives the records of its \
                   transaction",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateful::<CompactionKeepsMarkers>(&[EventKind::Replica, EventKind::Log])
 };
 

@@ -4,7 +4,7 @@
 //!
 //! `transaction_transitions_are_legal` checks that the coordinator never revises a decision.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
 use std::collections::BTreeSet;
 use transactions::metadata::TransactionMetadata;
@@ -13,7 +13,7 @@ use transactions::metadata::TransactionMetadata;
 pub const INVARIANT: Invariant = Invariant {
     name: "decisions_are_stable",
     description: "47: a transaction ends in every partition as its coordinator decided, and only after the decision",
-    reliance: Reliance::CoordinatorState,
+    exempts: ExemptionScope::CoordinatorState,
     ..Invariant::stateful::<DecisionsAreStable>(&[EventKind::Replica])
 };
 

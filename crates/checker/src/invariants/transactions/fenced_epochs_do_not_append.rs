@@ -5,7 +5,7 @@
 //! The expiration of producer state is no excuse, because the leader then verifies the epoch with the coordinator,
 //! unless that has lost the later epoch too. A repeated marker that ends nothing may have any epoch.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub const INVARIANT: Invariant = Invariant {
     name: "fenced_epochs_do_not_append",
     description: "42: a partition accepts nothing from a producer epoch after it has stored a higher one",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateful::<FencedEpochsDoNotAppend>(&[EventKind::Replica])
 };
 

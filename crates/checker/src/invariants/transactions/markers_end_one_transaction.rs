@@ -5,7 +5,7 @@
 //! marker is no excuse in either protocol, because leaders drop a marker that they have already written.
 
 use crate::event::{ClientEvent, TransactionName};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use protocol::ids::{Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 pub const INVARIANT: Invariant = Invariant {
     name: "markers_end_one_transaction",
     description: "46: a marker decides the records of exactly one application transaction",
-    reliance: Reliance::Transaction,
+    exempts: ExemptionScope::Transaction,
     ..Invariant::stateful::<MarkersEndOneTransaction>(&[EventKind::Replica, EventKind::Client])
 };
 

@@ -5,7 +5,7 @@
 //! The check compares committed logs. A leader appends only after the coordinator has committed the partition, and a
 //! coordinator completes a transaction only after all its markers are committed. Deleted topics are exempt.
 
-use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::is_in_progress;
 use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
 use storage::event::BatchKind;
@@ -15,7 +15,7 @@ use transactions::metadata::TransactionState;
 pub const INVARIANT: Invariant = Invariant {
     name: "no_hanging_transactions",
     description: "53: every open transaction in a partition is in progress at its coordinator",
-    reliance: Reliance::CoordinatorState,
+    exempts: ExemptionScope::CoordinatorState,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

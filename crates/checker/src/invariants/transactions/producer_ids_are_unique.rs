@@ -4,7 +4,7 @@
 //!
 //! Two idempotent producers with one id violate `producer_sequence`.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::TransactionTransition;
 use protocol::ids::{ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use transactions::{metadata::TransactionState, record::TransactionalId};
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_ids_are_unique",
     description: "41: no producer id is given out twice, and its epoch never falls or overflows",
-    reliance: Reliance::Transaction,
+    exempts: ExemptionScope::Transaction,
     ..Invariant::stateful::<ProducerIdsAreUnique>(&[EventKind::Replica])
 };
 

@@ -8,7 +8,7 @@
 //! numbers, but a marker may start a new epoch. An expired producer may start an epoch again only if its coordinator
 //! has lost state. A producer may skip lost batches only if all of its earlier ones are deleted.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 use protocol::topic_name::OFFSETS_TOPIC;
@@ -20,7 +20,7 @@ use transactions::metadata::TransactionState;
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_sequence",
     description: "38: a producer's committed batches have contiguous sequence numbers without duplicates",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateful::<ProducerSequence>(&[EventKind::Replica])
 };
 

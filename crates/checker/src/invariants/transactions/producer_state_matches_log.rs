@@ -5,7 +5,7 @@
 //! Batches that were deleted or compacted away need not be reflected, and a producer without an open transaction may
 //! have expired if the scenario shortens `producer.id.expiration.ms`. A log with a gap is exempt.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption, PartitionTransaction, PartitionTransactions};
 use broker_event::ReplicaEvent;
 use protocol::ids::{ProducerId, TopicPartition};
@@ -16,7 +16,7 @@ use storage::{event::BatchKind, producer_state::ProducerEntry};
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_state_matches_log",
     description: "39: a leader's producer epochs, sequence numbers and open transactions equal a replay of its log",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

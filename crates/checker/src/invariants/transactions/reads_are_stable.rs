@@ -4,14 +4,14 @@
 //! The offset may be higher than the replica's own high watermark implies, if the marker is committed: after a restart
 //! the high watermark is stale. It may also pass the deleted batches of a transaction that is still open.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
 
 /// Compares the last stable offset of each `read_committed` fetch with the one of the committed log.
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_are_stable",
     description: "34, 49: a read_committed fetch ends at the last stable offset, which is that of the committed log",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

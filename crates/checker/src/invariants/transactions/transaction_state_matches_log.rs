@@ -6,7 +6,7 @@
 //!
 //! Exemption: a write that failed may be in the log although the coordinator never reported it.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::TransactionEvent;
 use protocol::ids::Offset;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use transactions::record::TransactionRecord;
 pub const INVARIANT: Invariant = Invariant {
     name: "transaction_state_matches_log",
     description: "59: a transaction coordinator loads the state that was written, with or without compaction",
-    reliance: Reliance::ReplicaState,
+    exempts: ExemptionScope::ReplicaState,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -5,7 +5,7 @@
 //! A new coordinator may write a decision again. `one_coordinator` checks that a record comes from the coordinator of
 //! its leader epoch.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Reliance};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{TransactionTransition, is_in_progress};
 use protocol::ids::TopicPartition;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "transaction_transitions_are_legal",
     description: "48: a transactional id stays in one partition of __transaction_state, and changes only by legal \
                   transitions",
-    reliance: Reliance::CoordinatorState,
+    exempts: ExemptionScope::CoordinatorState,
     ..Invariant::stateful::<TransactionTransitionsAreLegal>(&[EventKind::Replica])
 };
 

@@ -65,14 +65,14 @@ impl<'a> ErrorResponse<'a> {
             Cause::OtherLeaderEpoch => self.has_other_leader_epoch(),
             Cause::NotCommitting => self.needed().any(|tp| tp.is_none_or(|tp| ledger.committing_since(tp) >= from)),
             Cause::CoordinatorUnreachable => self.transaction_coordinator().is_some_and(|coordinator| {
-                ledger.health.calm_since(&[exchange.broker, coordinator]) >= from || self.has_new_metadata()
+                ledger.health.undisturbed_since(&[exchange.broker, coordinator]) >= from || self.has_new_metadata()
             }),
             Cause::ControllerUnreachable => {
-                self.served().is_none() && !exchange.is(&LISTINGS) && ledger.health.all_calm_since() >= from
+                self.served().is_none() && !exchange.is(&LISTINGS) && ledger.health.all_undisturbed_since() >= from
             }
             Cause::NoSuchTopic => self.lacks_topic(),
             Cause::NewMetadata => self.has_new_metadata(),
-            Cause::BrokerDisturbed => ledger.health.calm_since(&[exchange.broker]) >= from,
+            Cause::BrokerDisturbed => ledger.health.undisturbed_since(&[exchange.broker]) >= from,
             Cause::Corruption => ledger.health.has_corruption && !exchange.is(&[api::PRODUCE]),
             Cause::OversizedBatch => {
                 // The limit applies after the leader has converted the batch to the topic's `compression.type`.
@@ -225,7 +225,7 @@ impl<'a> ErrorResponse<'a> {
     fn may_rebalance(&self) -> bool {
         let (ledger, Some((group, from))) = (self.ledger, self.stable_since()) else { return false };
         let is_silent = |spoke_at: u64| spoke_at >= from && spoke_at + group.timeout_min.unwrap_or(0) <= ledger.now;
-        group.changed_at.max(ledger.health.all_calm_since()).max(ledger.health.metadata_changed_at) >= from
+        group.changed_at.max(ledger.health.all_undisturbed_since()).max(ledger.health.metadata_changed_at) >= from
             || group.members.values().any(|member| is_silent(member.spoke_at))
     }
 

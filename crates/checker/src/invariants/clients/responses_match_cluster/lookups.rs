@@ -13,8 +13,8 @@ use protocol::ids::{BrokerId, MetadataOffset};
 fn in_some_image(ledger: &Ledger, exchange: &Exchange, matches: impl Fn(&Image) -> bool) -> bool {
     let from = exchange.sent_at.saturating_sub(SECOND);
     // A broker that restarts replays the metadata log.
-    let is_calm = ledger.health.calm_since(&[exchange.broker]) < from;
-    let oldest = ledger.image_when(exchange.broker, from).filter(|_| is_calm).map(Image::offset);
+    let is_undisturbed = ledger.health.undisturbed_since(&[exchange.broker]) < from;
+    let oldest = ledger.image_when(exchange.broker, from).filter(|_| is_undisturbed).map(Image::offset);
     ledger.images_back_to(oldest.unwrap_or(MetadataOffset(0))).any(matches)
 }
 

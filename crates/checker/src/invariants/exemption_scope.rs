@@ -11,9 +11,9 @@ use crate::{
 };
 use broker_event::{OffsetsAction, ReplicaEvent};
 
-/// The data that an invariant relies on.
+/// The data whose loss exempts a failed check of an invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reliance {
+pub enum ExemptionScope {
     /// The invariant holds whatever the faults have destroyed: data may be lost, but what is served must be correct.
     Nothing,
     /// The invariant itself exempts the lost offsets, groups or transactions, or a loss cannot violate it because the
@@ -50,22 +50,24 @@ pub(super) fn is_excused(invariant: &Invariant, ledger: &Ledger, observed: Optio
         event => event.replica_partition(),
     });
     let is_superseded = observed.zip(partition).is_some_and(|(observed, tp)| ledger.is_superseded(observed.broker, tp));
-    let exemption = match invariant.reliance {
-        Reliance::ReplicaBatches | Reliance::ReplicaState if is_superseded => Some(Exemption::SupersededReplica),
-        Reliance::Nothing | Reliance::Exact | Reliance::ReplicaBatches => None,
-        Reliance::ReplicaState => partition.and_then(|tp| match ledger.has_gap(tp) {
+    let exemption = match invariant.exempts {
+        ExemptionScope::ReplicaBatches | ExemptionScope::ReplicaState if is_superseded => {
+            Some(Exemption::SupersededReplica)
+        }
+        ExemptionScope::Nothing | ExemptionScope::Exact | ExemptionScope::ReplicaBatches => None,
+        ExemptionScope::ReplicaState => partition.and_then(|tp| match ledger.has_gap(tp) {
             true => Some(Exemption::GapInLog),
             false => ledger.has_compacted_before_loss(tp).then_some(Exemption::CompactedBeforeLoss),
         }),
-        Reliance::Group => {
+        ExemptionScope::Group => {
             let groups = observed.map_or_else(Vec::new, |observed| groups_of(ledger, observed.event));
             groups.into_iter().any(|group| ledger.has_group_lost_state(group)).then_some(Exemption::LostGroupState)
         }
-        Reliance::CoordinatorState if ledger.transactions.is_incomplete => Some(Exemption::UnreportedWrite),
-        Reliance::Transaction | Reliance::CoordinatorState => {
+        ExemptionScope::CoordinatorState if ledger.transactions.is_incomplete => Some(Exemption::UnreportedWrite),
+        ExemptionScope::Transaction | ExemptionScope::CoordinatorState => {
             has_lost_transaction(ledger, observed).then_some(Exemption::LostTransactionState)
         }
-        Reliance::Partition => {
+        ExemptionScope::Partition => {
             partition.map_or(ledger.has_any_loss(), |tp| ledger.has_loss(tp)).then_some(Exemption::LossInPartition)
         }
     };

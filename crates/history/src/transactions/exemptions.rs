@@ -1,8 +1,8 @@
 //! Pure. KAFKA-17754: before transaction version 2, a request does not say which transaction of a producer epoch it
 //! belongs to. A request that got no response may arrive later, and then acts on the current transaction.
 //!
-//! An anomaly is forgiven only if such a request of the same producer epoch exists, and is of a kind that causes this
-//! anomaly. One EndTxn excuses one transaction. Nothing is forgiven in a transaction of version 2.
+//! An anomaly is exempted only if such a request of the same producer epoch exists, and is of a kind that causes this
+//! anomaly. One EndTxn excuses one transaction. Nothing is exempted in a transaction of version 2.
 
 use super::{Outcome, TransactionHistory};
 use crate::event::TransactionName;
@@ -44,16 +44,16 @@ struct EpochRequests {
 }
 
 #[derive(Default)]
-pub(super) struct Forgiveness {
+pub(super) struct Exemptions {
     epochs: BTreeMap<u32, EpochRequests>,
     /// For each producer epoch, the unanswered EndTxn requests that have not excused a transaction yet.
     unused: BTreeMap<ProducerIdAndEpoch, u32>,
-    forgiven: BTreeSet<TransactionName>,
+    exempted: BTreeSet<TransactionName>,
 }
 
-impl Forgiveness {
+impl Exemptions {
     pub(super) fn contains(&self, name: TransactionName) -> bool {
-        self.forgiven.contains(&name)
+        self.exempted.contains(&name)
     }
 }
 
@@ -70,7 +70,7 @@ impl TransactionHistory {
         (producer, version): (ProducerIdAndEpoch, TransactionVersion),
         now: UnansweredRequests,
     ) -> LateRequests {
-        let previous = self.forgiveness.epochs.remove(&name.client).filter(|epoch| epoch.producer == producer);
+        let previous = self.exemptions.epochs.remove(&name.client).filter(|epoch| epoch.producer == producer);
         if version.bumps_epoch() {
             return LateRequests::default();
         }
@@ -78,9 +78,9 @@ impl TransactionHistory {
         if let Some(EpochRequests { latest: (previous, before), .. }) = previous {
             self.transaction_mut(previous).late.own_write = now.writes > before.writes;
             let ends = (now.commits + now.aborts).saturating_sub(before.commits + before.aborts);
-            *self.forgiveness.unused.entry(producer).or_default() += ends;
+            *self.exemptions.unused.entry(producer).or_default() += ends;
         }
-        self.forgiveness.epochs.insert(name.client, EpochRequests { producer, first, latest: (name, now) });
+        self.exemptions.epochs.insert(name.client, EpochRequests { producer, first, latest: (name, now) });
         LateRequests {
             commit: now.commits > first.commits,
             abort: now.aborts > first.aborts,
@@ -89,12 +89,12 @@ impl TransactionHistory {
         }
     }
 
-    /// Forgives an anomaly in the writes of a transaction, if a late request can have this effect.
-    pub(super) fn forgive(&mut self, name: TransactionName, effect: LateEffect) -> bool {
+    /// Exempts an anomaly in the writes of a transaction, if a late request can have this effect.
+    pub(super) fn exempt(&mut self, name: TransactionName, effect: LateEffect) -> bool {
         let transaction = &self.transactions[&name];
         let LateRequests { commit, abort, own_write, .. } = transaction.late;
-        // Only a late abort loses a committed write, whatever else was forgiven.
-        if self.forgiveness.contains(name) && (effect != LateEffect::Lost || abort) {
+        // Only a late abort loses a committed write, whatever else was exempted.
+        if self.exemptions.contains(name) && (effect != LateEffect::Lost || abort) {
             return true;
         }
         let is_by_write = own_write && effect == LateEffect::Exposed && transaction.outcome == Outcome::Aborted;
@@ -104,23 +104,23 @@ impl TransactionHistory {
                 LateEffect::Lost => abort,
                 LateEffect::Split => commit || abort,
             };
-            let unused = self.forgiveness.unused.get_mut(&transaction.producer);
+            let unused = self.exemptions.unused.get_mut(&transaction.producer);
             let Some(unused) = unused.filter(|unused| is_by_end && **unused > 0) else { return false };
             *unused -= 1;
         }
-        self.count_forgiven(name);
+        self.count_exempted(name);
         true
     }
 
-    /// Forgives an anomaly in a group's offsets, if a late request may have committed, aborted or replaced the offsets
+    /// Exempts an anomaly in a group's offsets, if a late request may have committed, aborted or replaced the offsets
     /// of one of these transactions.
-    pub(super) fn forgive_offsets(&mut self, names: &[TransactionName]) -> bool {
+    pub(super) fn exempt_offsets(&mut self, names: &[TransactionName]) -> bool {
         let affected = names.iter().copied().find(|name| self.may_be_affected_by_late_request(*name));
-        affected.inspect(|name| self.count_forgiven(*name)).is_some()
+        affected.inspect(|name| self.count_exempted(*name)).is_some()
     }
 
-    fn count_forgiven(&mut self, name: TransactionName) {
-        self.stats.forgiven += u64::from(self.forgiveness.forgiven.insert(name));
+    fn count_exempted(&mut self, name: TransactionName) {
+        self.stats.forgiven += u64::from(self.exemptions.exempted.insert(name));
     }
 }
 
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn forgiven_transaction_may_lose_commit_only_with_late_abort() {
+    fn exempted_transaction_may_lose_commit_only_with_late_abort() {
         let run = |unanswered| verdict(second(V1, unanswered).read(9, 2).send(1, 3).commit(1));
         assert_eq!(run(UnansweredRequests { commits: 1, ..NONE }), (vec![AnomalyKind::LostCommit], 1));
         assert_eq!(run(UnansweredRequests { commits: 1, aborts: 1, ..NONE }), (vec![], 1));

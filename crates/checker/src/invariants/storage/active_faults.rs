@@ -10,7 +10,7 @@ const DISK_ERRORS: [&str; 7] =
 
 /// Tracks since when no fault has been active, and which brokers have failing disks.
 #[derive(Default)]
-pub struct Calm {
+pub struct ActiveFaults {
     /// The active faults, each with the nodes on which it makes disk operations fail.
     active: BTreeMap<u32, Vec<i32>>,
     /// The nodes that are down.
@@ -19,7 +19,7 @@ pub struct Calm {
     changed_at: u64,
 }
 
-impl Calm {
+impl ActiveFaults {
     /// Follows an event that happened at `at`, in nanoseconds.
     pub fn observe(&mut self, at: u64, event: &ClusterEvent) {
         let is_momentary = |kind| scenario::fault::find(kind).is_some_and(|spec| !spec.has_duration);
@@ -41,7 +41,7 @@ impl Calm {
     }
 
     /// Returns for how long the cluster has been without faults between `since` and `now`, in nanoseconds.
-    pub fn duration(&self, since: u64, now: u64) -> u64 {
+    pub fn fault_free_for(&self, since: u64, now: u64) -> u64 {
         if self.active.is_empty() && self.down.is_empty() { now - since.max(self.changed_at) } else { 0 }
     }
 
