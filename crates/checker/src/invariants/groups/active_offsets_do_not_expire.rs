@@ -268,7 +268,7 @@ mod tests {
     fn check_ignores_records_that_were_truncated_from_log_of_coordinator() {
         let committed = || {
             let records = vec![consumer(&[&orders_name().topic], None), commit(5, "")];
-            Fixture::new(ActiveOffsetsDoNotExpire::default()).cluster().logs(0, 1, records)
+            Fixture::new(INVARIANT).cluster().logs(0, 1, records)
         };
         let expires_after_truncation = |fixture: Fixture| {
             assert_eq!(fixture.verdict, Ok(()));

@@ -102,7 +102,7 @@ impl<'a> LogBounds<'a> {
 #[cfg(test)]
 mod tests {
     use crate::invariants::{
-        clients::responses_match_cluster::ResponsesMatchCluster,
+        clients::responses_match_cluster::INVARIANT,
         fixture::{Fixture, epoch_end},
     };
     use broker_event::ReplicaEvent;
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn only_replaced_leader_may_end_its_epoch_within_later_one() {
         let verdict = |broker| {
-            let fixture = Fixture::new(ResponsesMatchCluster::default()).cluster().lead(1, 0, 0).lead(2, 1, 0);
+            let fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0).lead(2, 1, 0);
             let image = ReplicaEvent::MetadataImage { next: fixture.ledger.image.offset(), digest: 0 };
             let fixture = fixture.replica(broker, image).append(2, 0, 1, 7, AppendOrigin::Leader);
             fixture.high_watermark(2, 1, 1, &[2, 3], &[2, 3]).wait(2).exchange(broker, epoch_end(0, 1)).verdict
