@@ -1,0 +1,152 @@
+//! Pure. An event with its time and node, in the form that invariants and the timeline receive.
+
+use crate::event::{ClientEvent, ClusterEvent, Exchange, MemberEvent, TenantEvent, TransactionEvent};
+use broker_event::{ReplicaEvent, TransactionEvent as CoordinatorEvent};
+use metadata::event::ControllerEvent;
+use protocol::ids::{BrokerId, TopicPartition};
+use storage::event::LogEvent;
+
+/// A reference to an event of any type that invariants check.
+#[derive(Clone, Copy, Debug)]
+pub enum AnyEvent<'a> {
+    /// An event from a log.
+    Log(&'a LogEvent),
+    /// An event from a broker.
+    Replica(&'a ReplicaEvent),
+    /// An event from a transaction coordinator. It counts as a broker's event.
+    Coordinator(&'a CoordinatorEvent),
+    /// An event from a controller.
+    Controller(&'a ControllerEvent),
+    /// A client's request or its result.
+    Client(&'a ClientEvent),
+    /// An action of a group member, or a response that it received.
+    Member(&'a MemberEvent),
+    /// An operation of a transactional client, or its result.
+    Transaction(&'a TransactionEvent),
+    /// A request of a tenant, or its result.
+    Tenant(&'a TenantEvent),
+    /// A request of a well-behaved client, or its response.
+    Exchange(&'a Exchange),
+    /// An action of the simulator, such as a fault.
+    Simulator(&'a ClusterEvent),
+}
+
+/// An event together with when and where it happened.
+#[derive(Clone, Copy, Debug)]
+pub struct ObservedEvent<'a> {
+    /// The virtual time since the start of the run, in nanoseconds.
+    pub at: u64,
+    /// The event's sequence number in the run.
+    pub ordinal: u64,
+    /// The node or client host that emitted the event. It has no meaning for simulator events.
+    pub broker: BrokerId,
+    /// The event itself.
+    pub event: AnyEvent<'a>,
+}
+
+/// A kind of event. Most invariants check only a few kinds, and a few kinds account for most events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventKind {
+    /// Events of the storage layer, such as appends, flushes and truncations.
+    Log,
+    /// Broker events other than [`Self::Fetch`].
+    Replica,
+    /// Follower fetches, which outnumber all other broker events.
+    Fetch,
+    /// Events that controllers emit, such as applied metadata records.
+    Controller,
+    /// Client requests and their results.
+    Client,
+    /// Group member events.
+    Member,
+    /// Faults, operator actions and node lifecycle changes.
+    Simulator,
+    /// Operations of transactional clients.
+    Transaction,
+    /// Requests of tenants and their results.
+    Tenant,
+    /// Requests of well-behaved clients, and their responses.
+    Exchange,
+}
+
+impl EventKind {
+    /// Every kind.
+    pub const ALL: [Self; 10] = [
+        Self::Log,
+        Self::Replica,
+        Self::Fetch,
+        Self::Controller,
+        Self::Client,
+        Self::Member,
+        Self::Simulator,
+        Self::Transaction,
+        Self::Tenant,
+        Self::Exchange,
+    ];
+}
+
+impl AnyEvent<'_> {
+    /// Returns the partition that an event of a log, a replica or a coordinator concerns.
+    pub fn replica_partition(&self) -> Option<TopicPartition> {
+        match self {
+            Self::Log(
+                LogEvent::Opened { partition, .. }
+                | LogEvent::Missing { partition, .. }
+                | LogEvent::Recovered { partition, .. }
+                | LogEvent::Appended { partition, .. }
+                | LogEvent::Truncated { partition, .. }
+                | LogEvent::Emptying { partition, .. }
+                | LogEvent::Restarted { partition, .. }
+                | LogEvent::Synced { partition, .. }
+                | LogEvent::Failed { partition, .. }
+                | LogEvent::StartAdvanced { partition, .. }
+                | LogEvent::Cleaned { partition, .. }
+                | LogEvent::Deleted { partition, .. }
+                | LogEvent::Epochs { partition, .. },
+            )
+            | Self::Replica(
+                ReplicaEvent::BecameLeader { partition, .. }
+                | ReplicaEvent::BecameFollower { partition, .. }
+                | ReplicaEvent::HighWatermark { partition, .. }
+                | ReplicaEvent::FollowerFetched { partition, .. }
+                | ReplicaEvent::IsrProposed { partition, .. }
+                | ReplicaEvent::IsrCommitted { partition, .. }
+                | ReplicaEvent::ProduceDelayed { partition, .. }
+                | ReplicaEvent::ProduceDelayEnded { partition, .. }
+                | ReplicaEvent::Acknowledged { partition, .. }
+                | ReplicaEvent::OutOfRange { partition, .. }
+                | ReplicaEvent::FollowerServed { partition, .. }
+                | ReplicaEvent::ReadCommitted { partition, .. }
+                | ReplicaEvent::Diverged { partition, .. }
+                | ReplicaEvent::Quarantined { partition, .. }
+                | ReplicaEvent::Directory { partition, .. }
+                | ReplicaEvent::CorruptionFound { partition, .. }
+                | ReplicaEvent::CorruptBatch { partition, .. }
+                | ReplicaEvent::CoordinatorLoaded { partition, .. }
+                | ReplicaEvent::GroupsWritten { partition, .. }
+                | ReplicaEvent::GroupOffsets { partition, .. }
+                | ReplicaEvent::Stopped { partition, .. },
+            )
+            | Self::Coordinator(
+                CoordinatorEvent::Loaded { partition, .. } | CoordinatorEvent::Written { partition, .. },
+            ) => Some(*partition),
+            _ => None,
+        }
+    }
+
+    /// Returns the kind of this event.
+    pub fn kind(&self) -> EventKind {
+        match self {
+            Self::Log(_) => EventKind::Log,
+            Self::Replica(ReplicaEvent::FollowerFetched { .. }) => EventKind::Fetch,
+            Self::Replica(_) | Self::Coordinator(_) => EventKind::Replica,
+            Self::Controller(_) => EventKind::Controller,
+            Self::Client(_) => EventKind::Client,
+            Self::Member(_) => EventKind::Member,
+            Self::Transaction(_) => EventKind::Transaction,
+            Self::Tenant(_) => EventKind::Tenant,
+            Self::Exchange(_) => EventKind::Exchange,
+            Self::Simulator(_) => EventKind::Simulator,
+        }
+    }
+}

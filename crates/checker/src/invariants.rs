@@ -1,0 +1,270 @@
+//! Pure. The invariants that are checked in every run. Each has one file and one entry in the list of its group.
+//!
+//! An invariant reads events and the [`Ledger`], never a broker's internal state.
+
+use crate::{
+    event::observed::{AnyEvent, EventKind, ObservedEvent},
+    ledger::Ledger,
+};
+use history::{outcomes::RecordRemoval, transactions::AnomalyKind};
+use std::fmt;
+
+mod checks;
+mod clients;
+mod exemption_scope;
+#[cfg(test)]
+pub(crate) mod fixture;
+mod groups;
+mod liveness;
+mod replication;
+mod security;
+mod storage;
+mod transactions;
+
+use checks::{Check, CheckSource};
+use exemption_scope::ExemptionScope;
+
+/// A property of the cluster that holds in every run, except for the data that its faults have destroyed.
+#[derive(Clone, Copy)]
+pub struct Invariant {
+    /// The invariant's file name, which identifies it in reports and mutants.
+    pub name: &'static str,
+    /// A one-line statement of the invariant, prefixed with its number in `docs/invariants.md`.
+    pub description: &'static str,
+    /// The data whose loss excuses a failed check.
+    exempts: ExemptionScope,
+    /// Whether the invariant holds after a restore of the controllers. A restore reuses metadata offsets and broker
+    /// epochs, and its ISRs are stale until a broker reports it.
+    holds_after_quorum_restore: bool,
+    in_history: InHistory,
+    /// The kinds of events for which [`Check::precheck`] is called. Most invariants need none.
+    precheck_kinds: &'static [EventKind],
+    /// The kinds of events for which [`Check::check`] is called.
+    check_kinds: &'static [EventKind],
+    source: CheckSource,
+}
+
+/// The clusters on which the client history alone decides an invariant.
+#[derive(Clone, Copy)]
+enum InHistory {
+    Never,
+    /// Those that remove no records.
+    WithoutRemoval,
+    /// Those that remove records only by log compaction.
+    WithoutDeletion,
+    Always,
+}
+
+/// The bases from which an invariant's file declares it. The file adds the name, the description and what else differs.
+impl Invariant {
+    /// Checks each event of these kinds with a function, as [`Check::check`] does.
+    const fn stateless(kinds: &'static [EventKind], check: checks::EventCheck) -> Self {
+        Self::base(kinds, CheckSource::Event(check))
+    }
+
+    /// Checks each event of these kinds, and the end of the run, with one `T` for each run.
+    const fn stateful<T: Check + Default + 'static>(kinds: &'static [EventKind]) -> Self {
+        Self::base(kinds, CheckSource::State(|| Box::new(T::default())))
+    }
+
+    /// Checks only the end of the run, as [`Check::at_end`] does.
+    const fn at_end(check: checks::EndCheck) -> Self {
+        Self::base(&[], CheckSource::End(check))
+    }
+
+    /// Holds while the [transaction history](history::transactions) has no anomaly of these kinds.
+    const fn forbidding(anomalies: &'static [AnomalyKind]) -> Self {
+        Self::base(&[EventKind::Client, EventKind::Transaction], CheckSource::Anomalies(anomalies))
+    }
+
+    const fn base(check_kinds: &'static [EventKind], source: CheckSource) -> Self {
+        Self {
+            name: "",
+            description: "",
+            exempts: ExemptionScope::Exact,
+            holds_after_quorum_restore: true,
+            in_history: InHistory::Never,
+            precheck_kinds: &[],
+            check_kinds,
+            source,
+        }
+    }
+}
+
+/// The final state of a run, which the last checks receive.
+#[derive(Clone, Debug, Default)]
+pub struct RunEnd {
+    /// The reason that the cluster did not recover before the deadline, or `None` if it did.
+    pub unsettled: Option<String>,
+    /// Whether the final drain read every partition to its end.
+    pub drained: bool,
+}
+
+/// An invariant violation.
+#[derive(Clone, Debug)]
+pub struct Violation {
+    /// The name of the violated invariant.
+    pub invariant: &'static str,
+    /// The one-line statement of the invariant.
+    pub description: &'static str,
+    /// The violation message, which names the conflicting facts.
+    pub message: String,
+    /// Virtual nanoseconds since the start of the run.
+    pub at: u64,
+    /// The ordinal of the event that caused the violation.
+    pub ordinal: u64,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = self.at as f64 / 1e9;
+        write!(f, "{} at {seconds:.3} s: {} ({})", self.invariant, self.message, self.description)
+    }
+}
+
+/// Returns every invariant. If one event violates several, the first in this order is reported.
+pub fn all() -> Vec<Invariant> {
+    // A broken transaction also shows as a skipped record, so `transactions` precedes the less specific `clients`.
+    [replication::ALL, transactions::ALL, clients::ALL, groups::ALL, storage::ALL, security::ALL, liveness::ALL]
+        .concat()
+}
+
+/// For each kind of event, the indexes of the invariants that check it. Most events concern only a few invariants.
+type DispatchTable = [Vec<usize>; EventKind::ALL.len()];
+
+/// Applies each event to the ledger and checks the invariants against it.
+pub struct InvariantChecker {
+    /// The ledger, which reports and the fault budget also read.
+    pub ledger: Ledger,
+    invariants: Vec<(Invariant, Box<dyn Check>)>,
+    checks: DispatchTable,
+    prechecks: DispatchTable,
+    /// The first violation, if any.
+    pub violation: Option<Violation>,
+}
+
+impl Default for InvariantChecker {
+    fn default() -> Self {
+        let invariants = all().into_iter().map(|invariant| (invariant, invariant.source.start())).collect();
+        let (checks, prechecks) = Default::default();
+        let mut checker = Self { ledger: Ledger::default(), invariants, checks, prechecks, violation: None };
+        checker.index_invariants();
+        checker
+    }
+}
+
+impl InvariantChecker {
+    /// Creates a checker that uses only the client history, without the invariants that `removal` would violate.
+    pub fn for_history(removal: RecordRemoval) -> Self {
+        let mut checker = Self::default();
+        checker.retain(&|invariant| match invariant.in_history {
+            InHistory::Never => false,
+            InHistory::WithoutRemoval => removal == RecordRemoval::None,
+            InHistory::WithoutDeletion => removal != RecordRemoval::Deletion,
+            InHistory::Always => true,
+        });
+        checker
+    }
+
+    /// Rebuilds the dispatch tables.
+    fn index_invariants(&mut self) {
+        (self.checks, self.prechecks) = Default::default();
+        for (at, (invariant, _)) in self.invariants.iter().enumerate() {
+            invariant.check_kinds.iter().for_each(|kind| self.checks[*kind as usize].push(at));
+            invariant.precheck_kinds.iter().for_each(|kind| self.prechecks[*kind as usize].push(at));
+        }
+    }
+
+    /// Disables the invariants for which the predicate returns false.
+    fn retain(&mut self, is_kept: &dyn Fn(&Invariant) -> bool) {
+        self.invariants.retain(|(invariant, _)| is_kept(invariant));
+        self.index_invariants();
+    }
+
+    /// Disables the invariants that rely on the durability of committed records.
+    pub fn permit_loss(&mut self) {
+        self.retain(&|invariant| invariant.exempts == ExemptionScope::Nothing);
+    }
+
+    /// Disables all invariants. Events still update the ledger.
+    pub fn disable_checks(&mut self) {
+        self.retain(&|_| false);
+    }
+
+    /// Applies an event to the ledger and runs the invariants that check its kind. Does nothing after the first
+    /// violation.
+    pub fn observe(&mut self, observed: &ObservedEvent<'_>) {
+        if self.violation.is_some() {
+            return;
+        }
+        let kind = observed.event.kind() as usize;
+        let unexcused = |invariant: &Invariant, ledger: &Ledger, result: Result<(), String>| {
+            result.err().filter(|_| !exemption_scope::is_excused(invariant, ledger, Some(observed)))
+        };
+        let mut violated = self.prechecks[kind].iter().find_map(|at| {
+            let (invariant, check) = &mut self.invariants[*at];
+            let result = check.precheck(&self.ledger, observed);
+            Some((*at, unexcused(invariant, &self.ledger, result)?))
+        });
+        if violated.is_none() {
+            self.ledger.apply(observed);
+            violated = self.checks[kind].iter().find_map(|at| {
+                let (invariant, check) = &mut self.invariants[*at];
+                let result = check.check(&mut self.ledger, observed);
+                Some((*at, unexcused(invariant, &self.ledger, result)?))
+            });
+        }
+        self.violation = violated.map(|(at, message)| {
+            violation(&self.invariants[at].0, &message, &self.ledger, (observed.at, observed.ordinal))
+        });
+    }
+
+    /// Runs the end-of-run check of every invariant.
+    pub fn end(&mut self, end: &RunEnd) {
+        for (invariant, check) in &mut self.invariants {
+            if self.violation.is_none()
+                && let Err(message) = check.at_end(&mut self.ledger, end)
+                && !exemption_scope::is_excused(invariant, &self.ledger, None)
+            {
+                let when = (self.ledger.now, 0);
+                self.violation = Some(violation(invariant, &message, &self.ledger, when));
+            }
+        }
+    }
+}
+
+fn violation(invariant: &Invariant, message: &str, ledger: &Ledger, (at, ordinal): (u64, u64)) -> Violation {
+    // Replace topic ids with topic names, which are easier to read.
+    let topics = ledger.image.topics();
+    let message = topics.fold(message.to_owned(), |message, topic| message.replace(&topic.id.to_string(), &topic.name));
+    Violation { invariant: invariant.name, description: invariant.description, message, at, ordinal }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{fixture::named_partition, *};
+    use crate::event::{Budget, ClientEvent, ClusterEvent, RecordTag, observed::AnyEvent};
+    use protocol::ids::{BrokerId, Offset};
+
+    #[test]
+    fn invariants_have_distinct_names_and_a_description() {
+        let names = all().into_iter().filter(|it| !it.name.is_empty() && !it.description.is_empty()).map(|it| it.name);
+        assert_eq!(names.collect::<std::collections::BTreeSet<_>>().len(), all().len());
+    }
+
+    #[test]
+    fn checker_detects_uncommitted_read_beyond_fault_budget() {
+        let mut checker = InvariantChecker::default();
+        let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
+        let tag = RecordTag { writer: 1, operation: 1 };
+        let sent = ClientEvent::SendInvoked { to: named_partition(), tag, safe: true, keyed: None };
+        let polled = ClientEvent::Polled { from: named_partition(), offset: Offset(0), tag, reader: 0 };
+        for (ordinal, event) in
+            (0..).zip([AnyEvent::Simulator(&built), AnyEvent::Client(&sent), AnyEvent::Client(&polled)])
+        {
+            assert!(checker.violation.is_none());
+            checker.observe(&ObservedEvent { at: ordinal, ordinal, broker: BrokerId(-1), event });
+        }
+        assert_eq!(checker.violation.map(|violation| violation.invariant), Some("reads_are_committed"));
+    }
+}

@@ -1,0 +1,76 @@
+//! Pure. Inconsistent offsets: all sends and polls agree on one record for each partition and offset (Jepsen,
+//! `kafka.clj`).
+
+use crate::event::{ClientEvent, NamedPartition, RecordTag};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::ledger::sorted_map::SortedMap;
+use protocol::ids::Offset;
+use std::collections::BTreeMap;
+
+/// Detects offsets at which clients see two different records.
+pub const INVARIANT: Invariant = Invariant {
+    name: "one_value_per_offset",
+    description: "26: all clients see the same record at a given offset",
+    in_history: InHistory::Always,
+    ..Invariant::stateful::<OneValuePerOffset>(&[EventKind::Client])
+};
+
+#[derive(Default)]
+struct OneValuePerOffset {
+    /// The first record seen at each offset; `None` for one without a tag, which no workload wrote.
+    seen: BTreeMap<NamedPartition, SortedMap<Offset, Option<RecordTag>>>,
+}
+
+impl Check for OneValuePerOffset {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let (tp, offset, tag) = match observed.event {
+            AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true }) => {
+                (to, offset, Some(*tag))
+            }
+            AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => (from, offset, Some(*tag)),
+            AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) => (from, offset, None),
+            _ => return Ok(()),
+        };
+        if !self.seen.contains_key(tp) {
+            self.seen.insert(tp.clone(), SortedMap::default());
+        }
+        let seen = self.seen.get_mut(tp).expect("inserted above");
+        let known = seen.or_insert_with(*offset, || tag);
+        let first = *known;
+        let is_lost = |tag: Option<RecordTag>| match tag {
+            Some(tag) => ledger.excuses_record_at(tag, tp.by_id(), *offset) || ledger.excuses_record(tag),
+            None => ledger.excuses_offset(tp.by_id(), *offset),
+        };
+        if first == tag || is_lost(tag) {
+            return Ok(());
+        }
+        if is_lost(first) {
+            *known = tag;
+            return Ok(());
+        }
+        let name = |tag: Option<RecordTag>| tag.map_or("a record without a tag".to_owned(), |tag| tag.to_string());
+        Err(format!("{tp} offset {offset} was {}, now it is {}", name(first), name(tag)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, named_partition};
+
+    #[test]
+    fn check_fails_when_offset_has_two_records() {
+        assert!(Fixture::new(INVARIANT).acknowledged(1, 5).polled(1, 5, 0).verdict.is_ok());
+        assert!(Fixture::new(INVARIANT).acknowledged(1, 5).polled(2, 5, 0).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_untagged_record_is_at_acknowledged_offset() {
+        let polled = |offset| {
+            let foreign = ClientEvent::PolledForeign { from: named_partition(), offset: Offset(offset), reader: 0 };
+            Fixture::new(INVARIANT).acknowledged(1, 5).client(foreign).verdict
+        };
+        assert!(polled(6).is_ok());
+        assert!(polled(5).is_err());
+    }
+}

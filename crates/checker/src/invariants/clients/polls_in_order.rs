@@ -1,0 +1,149 @@
+//! Pure. Poll skip and nonmonotonic poll: a consumer with a manual assignment receives every record of a partition once
+//! and in order, except for records removed in the meantime (Jepsen, `kafka.clj`). It does not receive transaction
+//! markers, nor, with `read_committed`, aborted records.
+
+use crate::event::{ClientEvent, NamedPartition};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::ledger::Visibility;
+use protocol::ids::Offset;
+use std::collections::BTreeMap;
+
+/// Detects skipped, repeated and reordered records in the polls of standalone consumers.
+pub const INVARIANT: Invariant = Invariant {
+    name: "polls_in_order",
+    description: "29: a consumer receives every record once and in order, except for deleted records",
+    in_history: InHistory::WithoutRemoval,
+    ..Invariant::stateful::<PollsInOrder>(&[EventKind::Client])
+};
+
+#[derive(Default)]
+struct PollsInOrder {
+    last: BTreeMap<(u32, NamedPartition), Offset>,
+    /// The number of losses that can no longer explain a consumer's change of position.
+    repositioned: BTreeMap<(u32, NamedPartition), u32>,
+}
+
+impl Check for PollsInOrder {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Client(
+            ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
+        ) = observed.event
+        else {
+            return Ok(());
+        };
+        // A group member starts from its group's committed offset.
+        if (ClientEvent::FIRST_MEMBER..ClientEvent::COMMITTED_DRAIN).contains(reader) {
+            return Ok(());
+        }
+        let last = self.last.insert((*reader, from.clone()), *offset);
+        if last.is_none() {
+            // The first record may have been fetched before the latest loss.
+            self.repositioned.insert((*reader, from.clone()), ledger.loss_count(from.by_id()).saturating_sub(1));
+        }
+        let expected = last.map_or(Offset::ZERO, |last| last.plus(1));
+        let is_removed =
+            |skipped: Offset| skipped < ledger.deleted_below(from.by_id()) || ledger.is_removed(from, skipped);
+        let is_hidden = |skipped: Offset| match ledger.visibility(from.by_id(), skipped) {
+            Visibility::Marker => true,
+            Visibility::Aborted => ledger.client_transactions.is_read_committed(*reader),
+            // The client history alone does not show where the markers are.
+            Visibility::Visible => ledger.has_only_client_history() && ledger.client_transactions.writes(&from.topic),
+            Visibility::Undecided => false,
+        };
+        let is_lost = |at| ledger.excuses_offset(from.by_id(), at);
+        let was_aborted =
+            |at| ledger.client_transactions.is_read_committed(*reader) && ledger.excuses_abort(from.by_id(), at);
+        let may_skip = |at| {
+            is_removed(at)
+                || is_hidden(at)
+                || ledger.is_in_uncommitted_gap(from.by_id(), at)
+                || is_lost(at)
+                || was_aborted(at)
+        };
+        if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) {
+            return Ok(());
+        }
+        // A consumer that has passed a lost record goes back once for each loss: to where the logs diverge, or to a
+        // reset position. It may notice one loss only after the next.
+        let ahead = (expected.0..ledger.true_high_watermark(from.by_id()).0).map(Offset);
+        let passed = ahead.take_while(|at| is_removed(*at) || is_hidden(*at)).count() as i64;
+        let repositioned = self.repositioned.get_mut(&(*reader, from.clone())).expect("the first poll added it");
+        if last.is_some_and(|last| (last.0..=expected.0 + passed).map(Offset).any(is_lost))
+            && *repositioned < ledger.loss_count(from.by_id())
+        {
+            *repositioned += 1;
+            return Ok(());
+        }
+        Err(format!("{from}: consumer {reader} expected offset {expected} but received {offset}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::{TransactionAction, TransactionEvent},
+        invariants::fixture::{Fixture, orders, producer},
+    };
+    use protocol::transaction::TransactionResult;
+    use storage::event::LogEvent;
+
+    #[test]
+    fn check_fails_when_poll_skips_or_repeats_record() {
+        let fixture = || Fixture::new(INVARIANT).cluster().polled(1, 0, 7);
+        assert!(fixture().polled(2, 1, 7).polled(1, 0, 8).verdict.is_ok());
+        assert!(fixture().polled(3, 2, 7).verdict.is_err());
+        assert!(fixture().polled(1, 0, 7).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_skipping_records_that_a_lost_marker_had_aborted() {
+        let verdict = |result| {
+            let action = TransactionAction::ReadsCommitted { reader: 8, group: None };
+            let fixture = Fixture::new(INVARIANT).cluster().data(producer(1, 0)).data(producer(2, 0));
+            let fixture = fixture.observe(-1, AnyEvent::Transaction(&TransactionEvent { client: 8, action }));
+            fixture.marker(producer(1, 0), result).truncate(1, 3, 2).elect_uncleanly(1, 1, 2).polled(1, 1, 8).verdict
+        };
+        assert_eq!(verdict(TransactionResult::Abort), Ok(()));
+        assert!(verdict(TransactionResult::Commit).is_err());
+    }
+
+    #[test]
+    fn check_allows_skipping_markers_and_with_read_committed_aborted_records() {
+        let first_read = |result, reader, offset| {
+            let reads_committed =
+                TransactionEvent { client: 8, action: TransactionAction::ReadsCommitted { reader: 8, group: None } };
+            let fixture = Fixture::new(INVARIANT).cluster().data(producer(1, 0));
+            let fixture = fixture.marker(producer(1, 0), result).observe(-1, AnyEvent::Transaction(&reads_committed));
+            let fixture = if offset > 0 { fixture } else { fixture.polled(1, 0, reader) };
+            fixture.polled(2, 2, reader).verdict
+        };
+        assert!(first_read(TransactionResult::Abort, 7, 0).is_ok());
+        assert!(first_read(TransactionResult::Abort, 7, 2).is_err());
+        assert!(first_read(TransactionResult::Abort, 8, 2).is_ok());
+        assert!(first_read(TransactionResult::Commit, 8, 2).is_err());
+    }
+
+    #[test]
+    fn check_allows_going_back_once_for_each_loss() {
+        let after = |kept: &[i64]| {
+            let written = (0..4).fold(Fixture::new(INVARIANT).cluster(), |it, id| it.data(producer(id, 0)));
+            let polled = (0..4).fold(written, |fixture, at| fixture.polled(1, at, 7));
+            let lose = |fixture: Fixture, (epoch, kept): (i32, &i64)| {
+                fixture.wait(1).truncate(1, 4, *kept).elect_uncleanly(1, epoch, *kept)
+            };
+            (1..).zip(kept).fold(polled, lose).polled(1, 2, 7).polled(1, 1, 7)
+        };
+        assert!(after(&[1]).verdict.is_err());
+        assert_eq!(after(&[2, 1]).verdict, Ok(()));
+        assert!(after(&[2, 1]).polled(1, 0, 7).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_skipping_only_deleted_records() {
+        let deleted = || LogEvent::StartAdvanced { partition: orders(), to: Offset(3), kept_bytes: 0 };
+        let fixture = || Fixture::new(INVARIANT).cluster().polled(1, 0, 7).log(1, deleted());
+        assert!(fixture().polled(4, 3, 7).verdict.is_ok());
+        assert!(fixture().polled(5, 4, 7).verdict.is_err());
+    }
+}

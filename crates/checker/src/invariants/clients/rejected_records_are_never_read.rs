@@ -1,0 +1,40 @@
+//! Pure. Definite errors: a record that was definitively rejected is in no log, so no consumer ever reads it (`Errors`
+//! that are not retriable or are returned before the append, after which a correct client fails the send).
+
+use crate::event::ClientEvent;
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent};
+
+/// Detects reads of records whose send failed definitively.
+pub const INVARIANT: Invariant = Invariant {
+    name: "rejected_records_are_never_read",
+    description: "36: a rejected record is never read",
+    exempts: ExemptionScope::Nothing,
+    in_history: InHistory::Always,
+    ..Invariant::stateless(&[EventKind::Client], check)
+};
+
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let (AnyEvent::Client(ClientEvent::SendRejected { to: tp, tag, .. })
+    | AnyEvent::Client(ClientEvent::Polled { from: tp, tag, .. })) = observed.event
+    else {
+        return Ok(());
+    };
+    match ledger.sent.get(*tag) {
+        Some(sent) if sent.rejected && sent.read => Err(format!("record {tag} was rejected, but was read from {tp}")),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, named_partition, tag};
+
+    #[test]
+    fn check_fails_when_rejected_record_is_read() {
+        let rejected = || ClientEvent::SendRejected { to: named_partition(), tag: tag(1), error: "too large".into() };
+        assert!(Fixture::new(INVARIANT).client(rejected()).polled(2, 5, 0).verdict.is_ok());
+        assert!(Fixture::new(INVARIANT).client(rejected()).polled(1, 5, 0).verdict.is_err());
+        assert!(Fixture::new(INVARIANT).invoked(1).polled(1, 5, 0).client(rejected()).verdict.is_err());
+    }
+}

@@ -1,0 +1,59 @@
+//! Pure. Invariants of the metadata log, leader election and replication.
+
+use super::Invariant;
+
+mod acknowledged_is_replicated;
+mod committed_copies_survive;
+mod crashed_replica_is_ineligible;
+mod delayed_produces_complete;
+mod epochs_advance;
+mod fenced_broker_is_not_leader;
+mod follower_high_watermark_is_committed;
+mod follower_log_is_leader_prefix;
+mod followers_serve_committed_records;
+mod high_watermark_is_covered;
+mod isr_covers_high_watermark;
+mod isr_expansion_needs_recent_fetch;
+mod leader_has_directory;
+mod leader_is_complete;
+mod maximal_isr_is_superset;
+mod metadata_prefixes_agree;
+mod no_truncation_of_committed;
+mod one_broker_epoch;
+mod one_leader_per_epoch;
+mod only_dead_brokers_unregister;
+mod prefixes_agree;
+mod reassignment_ends_in_sync;
+mod served_metadata_is_committed;
+mod truncation_converges;
+mod unclean_election_is_declared;
+mod voters_change_one_at_a_time;
+
+pub(super) const ALL: &[Invariant] = &[
+    metadata_prefixes_agree::INVARIANT,
+    voters_change_one_at_a_time::INVARIANT,
+    epochs_advance::INVARIANT,
+    one_broker_epoch::INVARIANT,
+    fenced_broker_is_not_leader::INVARIANT,
+    unclean_election_is_declared::INVARIANT,
+    isr_covers_high_watermark::INVARIANT,
+    leader_is_complete::INVARIANT,
+    prefixes_agree::INVARIANT,
+    maximal_isr_is_superset::INVARIANT,
+    high_watermark_is_covered::INVARIANT,
+    isr_expansion_needs_recent_fetch::INVARIANT,
+    one_leader_per_epoch::INVARIANT,
+    no_truncation_of_committed::INVARIANT,
+    only_dead_brokers_unregister::INVARIANT,
+    leader_has_directory::INVARIANT,
+    committed_copies_survive::INVARIANT,
+    follower_log_is_leader_prefix::INVARIANT,
+    acknowledged_is_replicated::INVARIANT,
+    crashed_replica_is_ineligible::INVARIANT,
+    follower_high_watermark_is_committed::INVARIANT,
+    followers_serve_committed_records::INVARIANT,
+    served_metadata_is_committed::INVARIANT,
+    reassignment_ends_in_sync::INVARIANT,
+    truncation_converges::INVARIANT,
+    delayed_produces_complete::INVARIANT,
+];

@@ -1,0 +1,110 @@
+//! Pure. A partition reassignment completes only when all target replicas are in the ISR, and does not shrink the ISR
+//! below `min.insync.replicas` (KAFKA-15665). A cancelled reassignment adds no replicas, and does not take away
+//! the leader together with every other in-sync replica.
+
+use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use metadata::{image::PartitionImage, record::Record};
+use protocol::ids::{BrokerId, TopicPartition};
+use std::collections::BTreeSet;
+
+/// Checks the replicas and the ISR in each metadata record that ends a reassignment.
+pub const INVARIANT: Invariant = Invariant {
+    name: "reassignment_ends_in_sync",
+    description: "22: a reassignment completes only when all target replicas are in the ISR",
+    exempts: ExemptionScope::Nothing,
+    ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
+};
+
+fn check_end(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) -> Result<(), String> {
+    let set = |brokers: &[BrokerId]| -> BTreeSet<BrokerId> { brokers.iter().copied().collect() };
+    let (replicas, isr) = (set(&after.replicas), set(&after.isr));
+    let target: BTreeSet<BrokerId> =
+        set(&before.replicas).difference(&set(&before.removing_replicas)).copied().collect();
+    let original: BTreeSet<BrokerId> =
+        set(&before.replicas).difference(&set(&before.adding_replicas)).copied().collect();
+    if before.leader.is_some() && after.leader.is_none() && replicas.is_disjoint(&set(&before.isr)) {
+        return Err(format!("{tp}: the end of a reassignment removed the leader and all of ISR {:?}", before.isr));
+    }
+    // A cancellation restores the original replicas. A new reassignment that completes at once may replace this
+    // one.
+    if isr.is_subset(&replicas) && (replicas == original || isr == replicas) {
+        return Ok(());
+    }
+    Err(format!("{tp}: reassignment to {target:?} from {original:?} ended with replicas {replicas:?} and ISR {isr:?}"))
+}
+
+fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let Some((_, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.new_record else {
+        return Ok(());
+    };
+    let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+    match (before.partition(tp), ledger.image.partition(tp)) {
+        (Some(before), Some(after)) if !after.is_reassigning() => {
+            // A reassignment that only removes replicas may start and complete in one record.
+            let has_removed = before.replicas.iter().any(|id| !after.replicas.contains(id));
+            if before.is_reassigning() || has_removed { check_end(tp, before, after) } else { Ok(()) }
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+
+    fn change(replicas: &[i32], adding: &[i32], removing: &[i32], isr: &[i32]) -> Record {
+        let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
+        Record::PartitionChange {
+            topic_id: orders().topic_id,
+            partition: orders().partition,
+            isr: ids(isr),
+            elr: None,
+            last_known_elr: None,
+            leader: None,
+            leader_recovery_state: None,
+            replicas: ids(replicas),
+            adding_replicas: ids(adding),
+            removing_replicas: ids(removing),
+        }
+    }
+
+    fn run(end: Record) -> Result<(), String> {
+        let run = Fixture::new(INVARIANT).cluster();
+        run.record(change(&[4, 2, 1, 3], &[4], &[1, 3], &[1, 2, 3])).record(end).verdict
+    }
+
+    #[test]
+    fn check_fails_when_reassignment_completes_before_targets_are_in_isr() {
+        assert!(run(change(&[4, 2], &[], &[], &[4, 2])).is_ok());
+        assert!(run(change(&[4, 2], &[], &[], &[4])).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_reassignment_ends_at_neither_target_nor_origin() {
+        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 3])).is_ok());
+        assert!(run(change(&[2, 1, 3], &[], &[], &[1, 2, 4])).is_err(), "broker 4 is no longer a replica");
+        assert!(run(change(&[4, 1], &[], &[], &[1])).is_err());
+    }
+
+    #[test]
+    fn check_fails_when_cancellation_removes_leader_and_whole_isr() {
+        let mut cancellation = change(&[2, 3], &[], &[], &[]);
+        if let Record::PartitionChange { leader, .. } = &mut cancellation {
+            *leader = Some(None);
+        }
+        let fixture = Fixture::new(INVARIANT).cluster();
+        let stalled = fixture.record(change(&[1, 4, 2, 3], &[1, 4], &[2, 3], &[1]));
+        assert!(stalled.record(cancellation).verdict.is_err_and(|what| what.contains("removed the leader")));
+    }
+
+    #[test]
+    fn check_fails_when_immediate_reassignment_leaves_replica_out_of_sync() {
+        let ends = |isr: &[i32]| {
+            let fixture = Fixture::new(INVARIANT).cluster().record(change(&[1, 2, 3], &[], &[], &[1]));
+            fixture.record(change(&[1, 2], &[], &[], isr)).verdict
+        };
+        assert!(ends(&[1, 2]).is_ok());
+        assert!(ends(&[1]).is_err());
+    }
+}

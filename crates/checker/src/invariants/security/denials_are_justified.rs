@@ -1,0 +1,64 @@
+//! Pure. A node denies a request only if the client lacks the permission. Clients treat a denial as fatal, so a node
+//! must not deny because it has restarted, lags behind as a standby controller, or misreads an ACL. To omit a topic
+//! from the list of all topics is also a denial.
+//!
+//! Source: `StandardAuthorizerData`; KIP-801 (a broker serves clients only once it has loaded the ACLs).
+
+use crate::event::{TenantEvent, TenantReply};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+
+/// Compares each denial that a tenant gets with the reference model.
+pub const INVARIANT: Invariant = Invariant {
+    name: "denials_are_justified",
+    description: "94: a client that has the permission is not denied",
+    exempts: ExemptionScope::Nothing,
+    ..Invariant::stateless(&[EventKind::Tenant], check)
+};
+
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Tenant(TenantEvent { request, reply }) = observed.event else { return Ok(()) };
+    let Some(sent) = ledger.access.request(request.id) else { return Ok(()) };
+    let denial = match reply {
+        Some(TenantReply::Denied) if !ledger.access.may_deny(sent) => "was denied".to_owned(),
+        Some(TenantReply::Listed(names)) => {
+            let mut omitted = ledger.image.topics().filter(|topic| names.iter().all(|name| **name != *topic.name));
+            let Some(topic) = omitted.find(|topic| ledger.access.must_list(sent, &topic.name)) else {
+                return Ok(());
+            };
+            format!("omitted '{}'", topic.name)
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("{request} {denial}, but the user had the permission throughout the request"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders, read_acl};
+    use metadata::record::Record;
+
+    #[test]
+    fn check_fails_when_broker_denies_request_after_it_applied_permission() {
+        let grant = || Record::AccessControlEntry { acl: read_acl() };
+        let denied = |fixture: Fixture, api| fixture.tenant(api, None).tenant(api, Some(TenantReply::Denied)).verdict;
+        let new = || Fixture::new(INVARIANT);
+        assert!(denied(new().record(grant()), "Fetch").is_ok(), "only the controller has applied it");
+        assert!(denied(new().broker_applies(grant()), "Produce").is_ok());
+        assert!(denied(new().broker_applies(grant()), "Fetch").is_err());
+        assert!(denied(new().broker_applies(grant()), "Metadata").is_err());
+    }
+
+    #[test]
+    fn check_fails_when_list_omits_topic_that_user_may_describe() {
+        let verdict = |names| {
+            let topic = Record::Topic { name: "orders".into(), topic_id: orders().topic_id };
+            let created = Fixture::new(INVARIANT).broker_applies(topic);
+            let granted = created.broker_applies(Record::AccessControlEntry { acl: read_acl() });
+            let sent = granted.tenant("Metadata of all topics", None);
+            sent.tenant("Metadata of all topics", Some(TenantReply::Listed(names))).verdict
+        };
+        assert!(verdict(vec!["orders".into()]).is_ok());
+        assert!(verdict(Vec::new()).is_err());
+    }
+}

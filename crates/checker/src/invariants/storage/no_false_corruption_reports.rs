@@ -1,0 +1,44 @@
+//! Pure. The converse of `corruption_is_never_served`: a broker reports a replica as corrupt only if corruption was
+//! injected into it. Re-replicating an intact replica would mask another bug, such as an incorrect epoch end offset
+//! (KIP-279).
+
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use broker_event::ReplicaEvent;
+
+/// Detects false reports of log corruption.
+pub const INVARIANT: Invariant = Invariant {
+    name: "no_false_corruption_reports",
+    description: "68: a replica is reported as corrupt only if its data was corrupted",
+    exempts: ExemptionScope::Nothing,
+    ..Invariant::stateless(&[EventKind::Replica], check)
+};
+
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition }) = observed.event else { return Ok(()) };
+    if ledger.is_corrupt(observed.broker, *partition) {
+        return Ok(());
+    }
+    Err(format!("{partition}: broker {} reports its replica as corrupt, but it is intact", observed.broker))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, orders},
+    };
+    use protocol::ids::Offset;
+    use storage::event::AppendOrigin;
+
+    #[test]
+    fn check_fails_when_intact_replica_is_reported_corrupt() {
+        let reports = |broker: i32| {
+            let fixture = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
+            let fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) });
+            fixture.replica(broker, ReplicaEvent::CorruptionFound { partition: orders() }).verdict
+        };
+        assert!(reports(1).is_ok());
+        assert!(reports(2).is_err());
+    }
+}

@@ -1,0 +1,80 @@
+//! Pure. Producer fencing: once a partition has a batch or a marker with some producer epoch, it accepts no records
+//! with a lower epoch of that producer, and no marker with a lower epoch ends a transaction
+//! (`ProducerAppendInfo.checkProducerEpoch`).
+//!
+//! The expiration of producer state is no excuse, because the leader then verifies the epoch with the coordinator,
+//! unless that has lost the later epoch too. A repeated marker that ends nothing may have any epoch.
+
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
+use std::collections::BTreeMap;
+
+/// Detects committed batches with a fenced producer epoch.
+pub const INVARIANT: Invariant = Invariant {
+    name: "fenced_epochs_do_not_append",
+    description: "42: a partition accepts nothing from a producer epoch after it has stored a higher one",
+    exempts: ExemptionScope::ReplicaState,
+    ..Invariant::stateful::<FencedEpochsDoNotAppend>(&[EventKind::Replica])
+};
+
+#[derive(Default)]
+struct FencedEpochsDoNotAppend {
+    /// The highest epoch of each producer, by partition.
+    epochs: BTreeMap<(TopicPartition, ProducerId), ProducerEpoch>,
+}
+
+impl Check for FencedEpochsDoNotAppend {
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let Some(tp) = ledger.newly_lost {
+            self.epochs.retain(|(other, _), _| *other != tp);
+            for batch in ledger.committed[&tp].log.all() {
+                let highest = self.epochs.entry((tp, batch.producer_id)).or_insert(batch.producer_epoch);
+                *highest = batch.producer_epoch.max(*highest);
+            }
+            return Ok(());
+        }
+        for (tp, batch) in ledger.newly_committed.iter().filter(|(_, batch)| batch.producer_id != ProducerId::NONE) {
+            let highest = self.epochs.entry((*tp, batch.producer_id)).or_insert(batch.producer_epoch);
+            let has_effect = || batch.marker().is_none() || ledger.committed[tp].transactions.of(batch).is_some();
+            if batch.producer_epoch < *highest && has_effect() && !ledger.excuses_reused_epoch(batch.producer_id) {
+                return Err(format!(
+                    "{tp}: offset {} is from {}, after epoch {highest}",
+                    batch.base_offset,
+                    batch.producer()
+                ));
+            }
+            *highest = batch.producer_epoch.max(*highest);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, producer};
+    use protocol::transaction::TransactionResult::Abort;
+
+    #[test]
+    fn check_fails_when_fenced_epoch_appends_or_ends_transaction() {
+        let fenced = || {
+            let fixture = Fixture::new(INVARIANT).cluster();
+            fixture.data(producer(1, 0)).marker(producer(1, 1), Abort)
+        };
+        assert_eq!(fenced().marker(producer(1, 0), Abort).data(producer(1, 1)).data(producer(2, 0)).verdict, Ok(()));
+        assert!(fenced().data(producer(1, 0)).verdict.is_err());
+        assert!(fenced().data(producer(1, 2)).marker(producer(1, 1), Abort).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_fenced_epoch_only_if_producer_may_expire_and_has_lost_state() {
+        let verdict = |may_expire: bool, kept| {
+            let mut fixture = Fixture::new(INVARIANT).cluster();
+            fixture.ledger.server_properties.extend(may_expire.then(|| "producer.id.expiration.ms".to_owned()));
+            let fixture = fixture.marker(producer(1, 1), Abort).data(producer(1, 1)).truncate(1, 2, kept);
+            fixture.elect_uncleanly(1, 0, kept).data(producer(1, 0)).verdict
+        };
+        assert_eq!(verdict(true, 1), Ok(()));
+        assert!(verdict(false, 1).is_err() && verdict(true, 2).is_err());
+    }
+}

@@ -1,0 +1,144 @@
+//! Pure. Liveness: after the faults have ended, every transaction is complete within its timeout and [`SLACK`], whether
+//! or not its producer is alive. At the end of the run no partition has an open transaction, so its last stable offset
+//! is its high watermark.
+
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
+use crate::ledger::{Exemption, is_in_progress};
+use std::collections::BTreeMap;
+use transactions::record::TransactionalId;
+
+/// The time for the cluster to recover, and for the markers to be written, in nanoseconds.
+const SLACK: u64 = 30_000_000_000;
+
+/// Detects transactions that stay in progress after the faults have ended.
+pub const INVARIANT: Invariant = Invariant {
+    name: "transactions_end",
+    description: "72: after the faults end, every transaction ends within its timeout, and no partition stays blocked",
+    ..Invariant::stateful::<TransactionsEnd>(&[EventKind::Replica, EventKind::Fetch, EventKind::Simulator])
+};
+
+#[derive(Default)]
+struct TransactionsEnd {
+    /// The start and the timeout of each transaction in progress, in nanoseconds.
+    in_progress: BTreeMap<TransactionalId, (u64, u64)>,
+    /// The time since which no fault has occurred, once the faults are healed.
+    healthy_since: Option<u64>,
+}
+
+/// Returns whether the next step of a transaction needs a partition that stays under its minimum ISR, because its
+/// followers cannot get past a batch of which the leader has the last copy, and that copy is corrupt.
+fn waits_for_corrupt_leader(ledger: &Ledger, id: &str) -> bool {
+    let decided = ledger.transactions.get(id).filter(|stored| stored.state.prepared().is_some());
+    let partitions = decided.into_iter().flat_map(|stored| ledger.partitions_of(stored));
+    partitions.chain(ledger.transaction_partition(id)).any(|tp| {
+        let is_under_min_isr = ledger.image.partition(tp).is_some_and(|it| it.isr.len() < ledger.effective_min_isr(tp));
+        is_under_min_isr && ledger.has_permanent_loss(tp)
+    })
+}
+
+impl Check for TransactionsEnd {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let now = observed.at;
+        for change in &ledger.transactions.newly_committed {
+            match change.after.as_ref().filter(|after| is_in_progress(after)) {
+                Some(after) => {
+                    let timeout = u64::from(after.timeout_ms.unsigned_abs()) * 1_000_000;
+                    self.in_progress.entry(change.id.clone()).or_insert((now, timeout));
+                }
+                None => drop(self.in_progress.remove(&change.id)),
+            }
+        }
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::Healed) => self.healthy_since = Some(now),
+            AnyEvent::Simulator(ClusterEvent::Crashed { .. } | ClusterEvent::Stopped { .. }) => {
+                self.healthy_since = self.healthy_since.map(|_| now);
+            }
+            _ => {}
+        }
+        let Some(healthy_since) = self.healthy_since.filter(|_| !self.in_progress.is_empty()) else { return Ok(()) };
+        if ledger.may_need_operator() && ledger.exempt(Exemption::ExceededTolerance) {
+            self.healthy_since = Some(now);
+            return Ok(());
+        }
+        let is_overdue = |(began, timeout): &(u64, u64)| now > healthy_since.max(*began) + timeout + SLACK;
+        self.in_progress.retain(|id, times| {
+            let is_unknown = || ledger.transactions.is_incomplete && ledger.exempt(Exemption::UnreportedWrite);
+            let is_lost = || ledger.has_id_lost_state(id) && ledger.exempt(Exemption::LostTransactionState);
+            let is_blocked = || waits_for_corrupt_leader(ledger, id) && ledger.exempt(Exemption::ExceededTolerance);
+            !(is_overdue(times) && (is_unknown() || is_lost() || is_blocked()))
+        });
+        match self.in_progress.iter().find(|(_, times)| is_overdue(times)) {
+            Some((id, (began, timeout))) => Err(format!(
+                "a transaction of {id} has been in progress for {} s, but its timeout is {} ms",
+                (now - began) / 1_000_000_000,
+                timeout / 1_000_000
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+        // After a loss, the run does not wait for transactions to end.
+        let is_excused = || !ledger.guarantees_transactions() && ledger.exempt(Exemption::LostTransactionState);
+        match ledger.open_transactions().next().filter(|_| end.drained && !is_excused()) {
+            Some((tp, open)) => Err(format!(
+                "{tp}: the transaction of {} from offset {} never ended",
+                open.producer(),
+                open.first_offset()
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::Budget,
+        invariants::fixture::{Fixture, in_sync, orders, producer},
+    };
+    use metadata::record::{ConfigResource, Record};
+    use protocol::{ids::Offset, transaction::TransactionResult};
+    use transactions::metadata::TransactionState::{CompleteAbort, Ongoing, PrepareAbort};
+
+    fn ongoing() -> Fixture {
+        Fixture::new(INVARIANT).cluster().stored(Ongoing, producer(1, 0)).data(producer(1, 0))
+    }
+
+    #[test]
+    fn check_fails_when_transaction_outlasts_timeout_after_healing() {
+        let healed = || ongoing().wait(100).inject(ClusterEvent::Healed);
+        assert_eq!(healed().wait(34).data(producer(1, 0)).verdict, Ok(()));
+        assert!(healed().wait(36).data(producer(1, 0)).verdict.is_err());
+        assert!(healed().stored(PrepareAbort, producer(1, 1)).wait(36).data(producer(2, 0)).verdict.is_err());
+        assert_eq!(healed().stored(CompleteAbort, producer(1, 1)).wait(36).data(producer(2, 0)).verdict, Ok(()));
+    }
+
+    #[test]
+    fn check_fails_at_end_when_partition_has_open_transaction() {
+        let drained = RunEnd { drained: true, ..RunEnd::default() };
+        assert_eq!(ongoing().marker(producer(1, 1), TransactionResult::Abort).end(&drained), Ok(()));
+        assert!(ongoing().end(&drained).is_err());
+    }
+
+    #[test]
+    fn check_excuses_only_decided_transaction_whose_partition_is_held_under_min_isr_by_corruption() {
+        let passes = |state, is_corrupt, min_isr: &str| {
+            let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
+            let (resource, name) = (ConfigResource::Topic("orders".into()), "min.insync.replicas".into());
+            let mut fixture = ongoing().inject(built).stored(state, producer(1, 0)).record(in_sync(&[1]));
+            fixture = fixture.record(Record::Config { resource, name, value: Some(min_isr.into()) });
+            fixture.ledger.controller_properties = vec![Default::default()];
+            if is_corrupt {
+                fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) });
+            }
+            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict.is_ok()
+        };
+        assert!(passes(PrepareAbort, true, "2"));
+        assert!(!passes(PrepareAbort, true, "1"));
+        assert!(!passes(PrepareAbort, false, "2"));
+        assert!(!passes(Ongoing, true, "2"));
+    }
+}
