@@ -14,6 +14,8 @@
 //! dirty offset does not advance. The retention rules are in the pure submodules. The broker compacts one log at a time
 //! (like Kafka's `Cleaner` with one thread).
 //!
+//! Every pass reads through `CheckedBatches`, because a header or a marker decides what happens to other batches too.
+//!
 //! Each cleaned segment retains its last batch, empty if necessary, so there is never an offset gap between two
 //! segments. Recovery can therefore distinguish compaction from lost data (`crates/storage/src/recovery/scan.rs`), which Kafka
 //! cannot. A compacted log has the marker file `compacted`, because it is opened before its topic's configuration is
@@ -45,14 +47,14 @@ use crate::{
     log::read_valid,
     producer_state::{AbortedTransaction, ProducerState},
     recovery,
-    segment::{HeaderIterator, Segment, corrupt, stem, suffixes},
+    segment::{Segment, corrupt, stem, suffixes},
     transaction_index::{TXN_INDEX, TransactionIndex},
 };
 use filter::{FilterResult, RecordFilter, StoredBatch};
 use offset_map::OffsetMap;
 use policy::{CleanableRange, CleanerSegmentInfo};
 use protocol::{
-    ids::{Offset, WallMillis},
+    ids::{LeaderEpoch, Offset, WallMillis},
     record_batch::{BatchHeader, DecompressedBatch, EndTransactionMarker, check_crc},
 };
 use runtime::disk::{Disk, File};
@@ -154,6 +156,8 @@ pub(crate) struct CompactionPlan {
     groups: VecDeque<usize>,
     /// The index of the first source segment of the next group.
     next: usize,
+    /// The leader epoch of the last batch that was filtered.
+    last_epoch: Option<LeaderEpoch>,
 }
 
 /// A compacted segment that is ready to replace its source segments.
@@ -199,7 +203,7 @@ impl LogCompaction {
         self.filter.expires = false;
     }
 
-    /// Scans the batch headers for aborted transactions, and builds the offset map from the dirty records. This is
+    /// Scans the log for aborted transactions, and builds the offset map from the dirty records. This is
     /// I/O-heavy: do not call it on an async thread.
     ///
     /// # Errors
@@ -238,7 +242,7 @@ impl LogCompaction {
         if aborted.has_markers() {
             self.retain_markers_for_snapshots(&mut transactions)?;
         }
-        Ok(CompactionPlan { map, transactions, groups, next: 0 })
+        Ok(CompactionPlan { map, transactions, groups, next: 0, last_epoch: None })
     }
 
     /// Retains the marker of each transaction that is open in a producer snapshot, even if it has no records left.
@@ -263,19 +267,23 @@ impl LogCompaction {
         self.prepared.as_ref().expect("prepare() was called").map.latest().plus(1)
     }
 
-    /// Finds aborted transactions up to the high watermark, because the marker of a transaction in the cleanable range
-    /// may lie above that range.
+    /// Finds the aborted transactions of the cleanable range. Their markers may lie above that range, so the scan goes
+    /// on while one of its transactions is open, up to the high watermark.
     fn find_aborted_txns(&self) -> Result<AbortedTransactions, CleanError> {
         let mut aborted = AbortedTransactions::default();
+        let is_cleanable = |offset| offset < self.cleanable.first_uncleanable;
         for source in &self.sources {
-            let mut headers = source.headers();
-            while let Some((header, position)) = headers.next()? {
+            let mut batches = self.batches(source)?;
+            while let Some(Batch { header, bytes, .. }) = batches.next()? {
                 if header.base_offset >= self.high_watermark {
                     return Ok(aborted);
                 }
                 self.log.check()?;
-                let marker = if header.is_control() { source.marker_at(position)? } else { None };
+                let marker = if header.is_control() { EndTransactionMarker::from_batch(bytes) } else { None };
                 aborted.on_batch(&header, marker);
+                if !is_cleanable(header.next_offset()) && !aborted.first_undecided_offset().is_some_and(is_cleanable) {
+                    return Ok(aborted);
+                }
             }
         }
         Ok(aborted)
@@ -355,7 +363,7 @@ impl LogCompaction {
             let group = prepared.next..prepared.next + count;
             prepared.next = group.end;
             let sources = &self.sources[group];
-            match self.clean_group(sources, &prepared.map, &mut prepared.transactions) {
+            match self.clean_group(sources, &mut prepared) {
                 Ok(None) => {}
                 Ok(cleaned) => break Ok(cleaned),
                 Err(error) => {
@@ -373,8 +381,7 @@ impl LogCompaction {
     fn clean_group(
         &self,
         group: &[SourceSegment],
-        map: &OffsetMap,
-        transactions: &mut CleanedTransactions,
+        plan: &mut CompactionPlan,
     ) -> Result<Option<CleanedSegment>, CleanError> {
         let (first, last) = (&group[0], &group[group.len() - 1]);
         let place = (&*self.directory, first.base_offset, CLEANED_SUFFIX);
@@ -392,10 +399,13 @@ impl LogCompaction {
                 self.log.check()?;
                 let marker = if header.is_control() { EndTransactionMarker::from_batch(bytes) } else { None };
                 let is_last = is_last && last_non_empty == Some(at);
-                let starts_epoch = self.epochs.starts_epoch(header.base_offset);
+                // No checksum covers the checkpoint, and no batch contradicts a start offset that has moved into a gap.
+                let is_new_epoch = plan.last_epoch.replace(header.leader_epoch) != Some(header.leader_epoch);
+                let starts_epoch =
+                    (is_new_epoch && header.leader_epoch.0 > 0) || self.epochs.starts_epoch(header.base_offset);
                 let stored = StoredBatch { header: &header, bytes, marker, is_last, starts_epoch };
                 let mut removed = Vec::new();
-                let result = self.filter.apply(&stored, map, transactions, &mut |offset| {
+                let result = self.filter.apply(&stored, &plan.map, &mut plan.transactions, &mut |offset| {
                     if self.is_observed {
                         removed.push(offset);
                     }
@@ -494,23 +504,13 @@ impl CleanedSegment {
 }
 
 impl SourceSegment {
-    fn headers(&self) -> HeaderIterator {
-        HeaderIterator::new(self.file.clone(), self.stem.clone(), 0, self.size)
-    }
-
     fn aborted_transactions(&self) -> Result<Vec<AbortedTransaction>, LogError> {
         self.transaction_index.as_ref().map_or(Ok(Vec::new()), |index| index.entries(&self.stem))
     }
-
-    fn marker_at(&self, position: u64) -> Result<Option<EndTransactionMarker>, LogError> {
-        let mut reader = BatchReader::new(self.file.clone(), self.size, 0);
-        let (_, bytes) = read_valid(reader.batch(position), &self.stem, position)?;
-        Ok(EndTransactionMarker::from_batch(bytes))
-    }
 }
 
-/// Iterates over a segment's batches and validates each: a rewritten batch gets a new CRC, which must not mask
-/// corruption.
+/// Iterates over a segment's batches and validates each. A corrupt batch must not decide a deletion, nor get a new CRC
+/// by being rewritten.
 struct CheckedBatches<'a> {
     reader: BatchReader,
     source: &'a SourceSegment,

@@ -103,7 +103,7 @@ pub(crate) struct StoredBatch<'a> {
     pub marker: Option<EndTransactionMarker>,
     /// Whether this is the last batch of the cleaned segment.
     pub is_last: bool,
-    /// Whether a leader epoch other than 0 starts at this batch.
+    /// Whether this is the first batch of a leader epoch other than 0, by the batches or by the checkpoint.
     pub starts_epoch: bool,
 }
 

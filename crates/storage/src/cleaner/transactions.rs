@@ -3,8 +3,8 @@
 //!
 //! A marker is retained until its transaction has no records left and is open in no producer snapshot, and aborted
 //! records are removed immediately (`CleanedTransactionMetadata`). Kafka finds aborted transactions in its transaction
-//! index; gregor scans the batch headers first, so that a lost index cannot make the cleaner replace committed records
-//! with aborted ones.
+//! index; gregor scans the batches first, so that a lost index cannot make the cleaner replace committed records with
+//! aborted ones.
 
 use protocol::{
     ids::{Offset, ProducerId},

@@ -661,6 +661,56 @@ fn compaction_fails_on_corrupt_batch() {
 }
 
 #[test]
+fn compaction_removes_no_committed_record_when_later_batch_has_flipped_bit() {
+    // The marker's transactional and control attributes, its producer id, and its type.
+    for (position, bit) in [(22, 4), (22, 5), (50, 0), (69, 0)] {
+        for is_marker_active in [false, true] {
+            simulated(1, move |disk, device| async move {
+                let mut log = create(&disk, compacted()).await;
+                leader_append(&mut log, keyed(Compression::None, (10, 0, 0), true, &[(1, true)], 1), 0)
+                    .expect("disk is healthy");
+                log.roll(NOW).expect("disk is healthy");
+                // Without the first marker, the second one would abort both transactions.
+                append_as_follower(&mut log, marker((10, 0), true, 2));
+                append_as_follower(&mut log, marker((10, 0), false, 3));
+                if !is_marker_active {
+                    log.roll(NOW).expect("disk is healthy");
+                }
+                log.flush().await.expect("disk is healthy");
+                let path = format!("{DIRECTORY}/{:020}.log", 1);
+                assert!(device.corrupt(&path, FileCorruption::FlipBit { position, bit }));
+                let cleaner = CleanerConfig::default();
+                let mut cleaning = log.begin_compaction(cleaner, Offset(3), WallMillis(100)).expect("compacted");
+                let prepared = cleaning.prepare();
+                let Err(CleanError::Log(error)) = prepared else { panic!("byte {position}: {prepared:?}") };
+                assert!(error.is_corruption(), "{error}");
+            });
+        }
+    }
+}
+
+#[test]
+fn compaction_retains_first_batch_of_leader_epoch_when_checkpoint_has_moved_into_gap() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, compacted()).await;
+        for (offset, epoch) in [(0, 0), (5, 1), (6, 1), (7, 1)] {
+            let mut batch = keyed(Compression::None, (-1, -1, -1), false, &[(0, true)], 1);
+            patch(&mut batch, Offset(offset), LeaderEpoch(epoch));
+            log.append_as_follower(&batch).expect("disk is healthy");
+        }
+        log.roll(NOW).expect("disk is healthy");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
+        drop(log);
+        let path = format!("{DIRECTORY}/leader-epoch-checkpoint");
+        disk.write_atomically(&path, b"0\n2\n0 0\n1 4\n").await.expect("disk is healthy");
+        let mut log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("log should open");
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
+        let offsets: Vec<_> = contents(&log).iter().map(|batch| batch.header.base_offset.0).collect();
+        assert_eq!(offsets, [5, 7]);
+    });
+}
+
+#[test]
 fn follower_accepts_and_recovers_offset_gaps_regardless_of_cleanup_policy() {
     simulated(1, |disk, device| async move {
         let mut leader = dirty_log(&disk, compacted()).await;
