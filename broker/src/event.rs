@@ -145,7 +145,7 @@ pub enum ReplicaEvent {
     Acknowledged {
         /// The partition that was appended to.
         partition: TopicPartition,
-        /// The leader epoch in which the batch was appended.
+        /// The leader epoch at that moment. The batch may be from an earlier one.
         leader_epoch: LeaderEpoch,
         /// First offset of the batch.
         base_offset: Offset,

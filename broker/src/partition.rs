@@ -238,7 +238,7 @@ impl Partition {
     }
 
     /// Applies the partition's metadata (`Partition.makeLeader`, `Partition.makeFollower`) and any topic configuration
-    /// that changed with it. Delayed requests of an earlier leader epoch complete immediately.
+    /// that changed with it. Delayed produces fail if the replica is no longer the leader.
     ///
     /// Both are applied atomically. If a leader applied a smaller ISR before the matching `min.insync.replicas`, or a
     /// lower `min.insync.replicas` before its own demotion, the high watermark could pass replicas that the controller
@@ -255,7 +255,7 @@ impl Partition {
             return UpdateResult::BehindLog;
         }
         self.update_markers(&mut replica, update);
-        let isr = replica.state.isr();
+        let (isr, was_elected) = (replica.state.isr(), replica.state.is_elected());
         match replica.state.on_metadata(update, monotonic_now()) {
             RoleTransition::Ignored => {
                 if reconfigured {
@@ -272,7 +272,11 @@ impl Partition {
                 UpdateResult::StillLeader
             }
             RoleTransition::Elected { leader_epoch, start } => {
-                self.step_down(&mut replica);
+                if was_elected {
+                    replica.continue_leading(leader_epoch);
+                } else {
+                    self.step_down(&mut replica);
+                }
                 self.accept_gaps(&mut replica);
                 let assigned = replica.log.assign_epoch(leader_epoch, start);
                 // A pending segment removal must be durable too, or the log would reject the first append.
@@ -437,7 +441,7 @@ impl Partition {
         })
     }
 
-    /// Fails all delayed produces at the end of a leader epoch, even if their batches are in the log (Redpanda #3003).
+    /// Fails all delayed produces when the leadership ends, even if their batches are in the log (Redpanda #3003).
     fn step_down(&self, replica: &mut LockGuard<'_, Replica>) {
         replica.transactions.step_down();
         let has_produces = replica.purgatory.has_produces();
@@ -524,6 +528,13 @@ impl Replica {
             transactions: transactions::LeaderTransactions::default(),
             quarantine: quarantine::QuarantineState::default(),
         }
+    }
+
+    /// Starts the next leader epoch of a leader. Its delayed produces keep waiting: see [`purgatory`].
+    fn continue_leading(&mut self, leader_epoch: LeaderEpoch) {
+        self.transactions.step_down();
+        self.purgatory.continue_in(leader_epoch);
+        self.wake_all_fetches();
     }
 
     /// Completes all delayed produces with `result` and wakes all other requests, when the replica's role ends.

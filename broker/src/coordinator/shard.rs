@@ -1,9 +1,10 @@
 //! One shard in one leader epoch: run an operation, append and apply its records, wait for the commit, respond.
 //!
 //! An operation runs and appends its records under one lock, so the log order matches the execution order. Every
-//! response, including that of a read, waits until the high watermark in that leader epoch has passed all records that
-//! the operation could observe. The next coordinator therefore never contradicts a response. Only a request that
-//! lists all shards uses [`Shard::read_without_waiting`], so that one stalled partition does not hide the others.
+//! response, including that of a read, waits until this leader's high watermark has passed all records that the
+//! operation could observe. The next coordinator therefore never contradicts a response. Only a request that lists all
+//! shards uses [`Shard::read_without_waiting`], so that one stalled partition does not hide the others. The wait
+//! outlives the shard if this broker leads the next epoch too, because the next shard loads the same records.
 //!
 //! An append that fails and leaves the log unchanged fails only its own operation. If the log may hold a part of the
 //! operation, the shard is reloaded. A response that depends on other clients, such as that of JoinGroup, is held until
@@ -124,8 +125,7 @@ impl<S: CoordinatorShard> Active<S> {
     }
 }
 
-/// The offset that the high watermark must reach, in one leader epoch, before the result of an operation may be
-/// returned.
+/// The offset that this leader's high watermark must reach before the result of an operation may be returned.
 pub struct CommitBarrier {
     replica: Arc<Partition>,
     leader_epoch: LeaderEpoch,
@@ -144,7 +144,7 @@ impl CommitBarrier {
     /// Waits until all records that the operation could observe are committed.
     ///
     /// # Errors
-    /// `NOT_COORDINATOR` if the leader epoch ends first; `COORDINATOR_NOT_AVAILABLE` on timeout or with too few in-sync
+    /// `NOT_COORDINATOR` if the leader steps down first; `COORDINATOR_NOT_AVAILABLE` on timeout or with too few in-sync
     /// replicas. The operation may still take effect, and the client retries (`CoordinatorOperationExceptionHelper`).
     pub async fn committed(&self, deadline: Instant) -> Result<(), ErrorCode> {
         let end = runtime::mutated!("coordinator-responds-before-commit", self.end, Offset::ZERO);

@@ -71,7 +71,7 @@ impl AppendError {
 /// The reason why an appended batch is not acknowledged. The batch may still be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AckError {
-    /// The leader epoch of the append has ended (`NOT_LEADER_OR_FOLLOWER`).
+    /// The replica has stopped leading since the append (`NOT_LEADER_OR_FOLLOWER`).
     #[error("the leader stepped down before the batch was committed")]
     NotLeader,
     /// The batch is committed, but the ISR is below `min.insync.replicas` (`NOT_ENOUGH_REPLICAS_AFTER_APPEND`).

@@ -95,8 +95,8 @@ impl Partition {
         is_current
     }
 
-    /// Returns a wait that completes when the high watermark reaches `end`, or `None` if it already has. The wait is
-    /// bound to `leader_epoch`, because the records may never be committed in a later epoch.
+    /// Returns a wait that completes when the high watermark reaches `end`, or `None` if it already has. The wait must
+    /// start in `leader_epoch`, because other records may have these offsets later. It fails if the leader steps down.
     ///
     /// # Errors
     /// `NotLeader` if this replica is not the leader in that epoch.

@@ -7,6 +7,16 @@
 //!   cancelled, it leaves the queue at once.
 //! - A [`DelayedFetch`] waits on many partitions, and any of them can wake it; it then reads the logs again. Partitions
 //!   refer to it weakly, so that it ends without taking their locks. They purge those references later.
+//!
+//! # A new leader epoch with the same leader
+//!
+//! A reassignment that removes a replica bumps the leader epoch. As in Kafka (`DelayedProduce.tryComplete`), delayed
+//! produces keep waiting then, and so do coordinators and markers: after an error, a producer without idempotence would
+//! write its batch again. They fail only when the replica stops leading, because a follower may truncate their records.
+//!
+//! This also holds if the broker has skipped metadata in which another broker led. The replica has truncated nothing,
+//! so the offsets still name the same records. The high watermark passes them only when each member of the ISR has
+//! fetched in the new epoch, and so has dropped whatever the other leader wrote there.
 
 use super::appending::AckError;
 use super::{Partition, Replica};
@@ -37,7 +47,7 @@ const STALE: u8 = 2;
 /// The requests that wait on one replica.
 pub(super) struct Purgatory {
     tp: TopicPartition,
-    /// The leader epoch of all delayed produces. They fail when it ends, even if their records are still in the log.
+    /// The leader epoch in which all delayed produces wait.
     leader_epoch: LeaderEpoch,
     /// The delayed produces in completion order: by required high watermark, then by arrival.
     produces: BTreeMap<(Offset, u64), QueuedProduce>,
@@ -71,6 +81,12 @@ impl Purgatory {
 
     pub(super) fn has_produces(&self) -> bool {
         !self.produces.is_empty()
+    }
+
+    /// Lets the delayed produces wait in the next epoch of the same leader.
+    pub(super) fn continue_in(&mut self, leader_epoch: LeaderEpoch) {
+        sometimes!(self.has_produces(), "a produce with acks=all waited when its leader got a new leader epoch");
+        self.leader_epoch = leader_epoch;
     }
 
     /// Adds a produce that waits for the high watermark to reach `required`, and returns its key.

@@ -54,8 +54,8 @@ pub struct PartitionUpdate<'a> {
 pub enum RoleTransition {
     /// The update is stale, or the replica is offline.
     Ignored,
-    /// The replica was elected. The owner must complete the delayed requests of the old epoch, make `(leader_epoch,
-    /// start)` durable, and then call [`PartitionState::on_epoch_durable`].
+    /// The replica was elected, or remains the leader in a new epoch. The owner must make `(leader_epoch, start)`
+    /// durable, and then call [`PartitionState::on_epoch_durable`].
     Elected {
         /// The new leader epoch.
         leader_epoch: LeaderEpoch,
@@ -144,6 +144,11 @@ impl PartitionState {
     /// Returns whether the replica is serving as the leader.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, ReplicaRole::Leader(_))
+    }
+
+    /// Returns whether the replica is the leader, or will be once its epoch is durable. Its log only grows meanwhile.
+    pub fn is_elected(&self) -> bool {
+        matches!(self.role, ReplicaRole::BecomingLeader(_) | ReplicaRole::Leader(_))
     }
 
     /// Returns whether the latest applied metadata has a leader, and this replica in the ISR.

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod idle;
+mod leader_epochs;
 mod quarantine;
 mod read_committed;
 mod transactions;

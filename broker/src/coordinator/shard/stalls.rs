@@ -36,7 +36,7 @@ impl<S: CoordinatorShard> Shard<S> {
         Some(state)
     }
 
-    /// Closes the shard when its leader epoch ends. Waiting requests fail with `NOT_COORDINATOR`.
+    /// Closes the shard when its leader epoch ends. Requests that wait for a later operation get `NOT_COORDINATOR`.
     pub(in crate::coordinator) fn close(self: &Arc<Self>) {
         if let Some(state) = self.lock_unless_blocked() {
             return self.close_locked(state);

@@ -27,14 +27,17 @@ impl PartitionState {
         Ok(offset)
     }
 
-    /// Returns the offset below which no live replica has records (`Partition.lowWatermarkIfLeader`).
+    /// Returns the offset below which no live replica has records (`Partition.lowWatermarkIfLeader`). A leader knows
+    /// it before its epoch is durable, so a new leader epoch fails no waiting request.
     ///
     /// # Errors
     /// `NotLeader` or `Offline`.
     pub fn low_watermark(&self, brokers: &impl BrokerLookup) -> Result<Offset, DeleteRecordsError> {
         match &self.role {
-            ReplicaRole::Leader(progress) => Ok(progress.low_watermark(self.log_start_offset, brokers)),
-            ReplicaRole::Follower | ReplicaRole::BecomingLeader(_) => Err(DeleteRecordsError::NotLeader),
+            ReplicaRole::BecomingLeader(progress) | ReplicaRole::Leader(progress) => {
+                Ok(progress.low_watermark(self.log_start_offset, brokers))
+            }
+            ReplicaRole::Follower => Err(DeleteRecordsError::NotLeader),
             ReplicaRole::Offline => Err(DeleteRecordsError::Offline),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! They say nothing about the ISR or the assignment, which come from the controller.
 
-use super::{PartitionState, ReplicaRole};
+use super::PartitionState;
 
 #[instrumentation::mutate]
 impl PartitionState {
@@ -14,7 +14,6 @@ impl PartitionState {
             runtime::mutated!("checkpoint-without-clamp", is_within_log, true),
             "high watermark {high_watermark} is outside the log {log_start_offset}..={log_end_offset}"
         );
-        let leads = matches!(self.role, ReplicaRole::BecomingLeader(_) | ReplicaRole::Leader(_));
-        assert!(!leads || leader == Some(local), "broker {local} leads, but the leader is {leader:?}");
+        assert!(!self.is_elected() || leader == Some(local), "broker {local} leads, but the leader is {leader:?}");
     }
 }

@@ -522,6 +522,7 @@ fn elected_leader_has_all_acknowledged_records_under_random_faults() {
         "a follower's fetch diverges",
         "a new leader starts with a stale high watermark",
         "a produce with acks=all waited when its leader stepped down",
+        "a produce with acks=all waited when its leader got a new leader epoch",
         "the ISR shrank",
         "follower discarded a stale fetch response",
     ] {

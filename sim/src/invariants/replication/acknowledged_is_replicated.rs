@@ -1,5 +1,5 @@
 //! Pure. Acknowledgement durability: when a leader acknowledges an acks=all produce request, the batch is in its log,
-//! below its high watermark in the epoch of the append, and on at least `min.insync.replicas` replicas (Redpanda
+//! below its high watermark in the epoch that it leads, and on at least `min.insync.replicas` replicas (Redpanda
 //! #3003).
 
 use crate::{
