@@ -10,11 +10,15 @@
 //! - [`in_long_steps`] keeps one processor free of requests that list thousands of groups or partitions.
 //! - [`before_long_step`] wakes another thread to poll the sockets. The server calls it before it checks a request of
 //!   more than 64 KiB, other than Produce.
+//! - [`may_block`] gives a thread's other tasks to another thread if a call lasts: disk I/O, a wait for a lock, or a
+//!   consumer's regular expression.
 //!
 //! In addition, a task that has run for a millisecond yields at its next socket operation. A loop that handles buffered
-//! requests without such an operation checks [`is_time_slice_expired`].
+//! requests without such an operation checks [`is_time_slice_expired`]. A task that does neither occupies its own
+//! thread, but keeps the others from the sockets and timers for at most 100 ms.
 
 mod hand_off;
+mod idle_workers;
 mod time_slice;
 mod turns;
 
@@ -27,10 +31,12 @@ use std::{
     sync::LazyLock,
     task::{Context, Poll},
 };
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::{
+    runtime::Builder,
+    signal::unix::{Signal, SignalKind, signal},
+};
 
-pub(crate) use hand_off::may_block;
-pub use hand_off::{BlockingJob, run_in_order};
+pub use hand_off::{BlockingJob, may_block, run_in_order};
 pub(crate) use time_slice::yield_if_time_slice_expired;
 pub use time_slice::{is_time_slice_expired, unconstrained};
 pub use turns::{taking_turns, yield_to_cheap_work};
@@ -218,14 +224,15 @@ pub async fn paced<F: Future + Unpin>(mut job: F) -> F::Output {
 pub fn block_on_real<F: Future>(future: F) -> F::Output {
     #[cfg(feature = "simulation")]
     assert!(crate::simulation::current_process().is_none(), "cannot start a real runtime from a simulated task");
-    block_on_boxed(Box::pin(future))
+    block_on_boxed(&mut Builder::new_multi_thread(), Box::pin(future))
 }
 
-fn block_on_boxed<T>(future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+fn block_on_boxed<T>(runtime: &mut Builder, future: Pin<Box<dyn Future<Output = T> + '_>>) -> T {
     let runtime = runtime.max_blocking_threads(BLOCKING_THREADS_MAX).on_thread_start(hand_off::mark_worker);
     let runtime = runtime.enable_all().build().expect("the tokio runtime starts");
+    let waking = idle_workers::wake_periodically(runtime.handle());
     let output = runtime.block_on(time_slice::time_sliced(future));
+    drop(waking);
     // Abandoned I/O on a hung disk must not prevent the process from exiting.
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));
     output

@@ -138,8 +138,8 @@ pub(super) fn with_turn<T>(turn: SemaphorePermit<'static>, work: impl FnOnce() -
     work()
 }
 
-/// Makes a call that is usually quick. If it blocks, it blocks only the calling task.
-pub(crate) fn may_block<T>(call: impl FnOnce() -> T) -> T {
+/// Makes a call that is usually quick. If it blocks or computes for long, it delays only the calling task.
+pub fn may_block<T>(call: impl FnOnce() -> T) -> T {
     let Some(runtime) = IS_WORKER.get().then(Handle::try_current).and_then(Result::ok) else { return call() };
     let standby = STANDBY.try_with(Cell::take).ok().flatten().filter(Standby::is_usable).or_else(Standby::start);
     let Some(standby) = standby else { return tokio::task::block_in_place(|| as_blocking_thread(call)) };
