@@ -161,6 +161,7 @@ pub struct Services {
     producer_ids: ProducerIdManager,
     topic_configs: TopicConfigCache,
     validation_slots: produce::ValidationSlots,
+    pattern_slot: list_transactions::PatternSlot,
     auto_creation: AutoTopicCreation,
 }
 
@@ -205,6 +206,7 @@ impl Services {
             quotas: QuotaManager::new(properties),
             producer_ids: ProducerIdManager::new(config.node_id),
             validation_slots: produce::ValidationSlots::default(),
+            pattern_slot: list_transactions::PatternSlot::default(),
             topic_configs: TopicConfigCache::new(config.properties.clone()),
             auto_creation: AutoTopicCreation::new(),
             config,

@@ -12,6 +12,7 @@ use requests::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };
+use runtime::task;
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock},
@@ -55,17 +56,21 @@ impl Topics for ClusterTopics<'_> {
         self.image().topic(id).map(|topic| TopicName::from(&*topic.name))
     }
 
-    /// The regex must match the whole topic name.
+    /// The regex must match the whole topic name. The client chooses what that costs, so the thread hands off its other
+    /// tasks if it lasts. The shard's lock admits one such call at a time.
     fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
-        let (mut compiled, mut matching) = (topic_regex::compile(regex)?, BTreeSet::new());
-        for topic in self.image().topics() {
-            let may_describe =
-                |request: &RequestContext| request.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));
-            if self.request.is_none_or(may_describe) && compiled.is_match(&topic.name)? {
-                matching.insert(TopicName::from(&*topic.name));
+        task::may_block(|| {
+            let (mut compiled, mut matching) = (topic_regex::compile(regex)?, BTreeSet::new());
+            for topic in self.image().topics() {
+                let may_describe = |request: &RequestContext| {
+                    request.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name))
+                };
+                if self.request.is_none_or(may_describe) && compiled.is_match(&topic.name)? {
+                    matching.insert(TopicName::from(&*topic.name));
+                }
             }
-        }
-        Ok(matching)
+            Ok(matching)
+        })
     }
 
     fn version(&self) -> MetadataOffset {

@@ -84,6 +84,15 @@ impl Compression {
         }
     }
 
+    /// Returns whether `level` is above the codec's default. The highest levels can take a thousand times as long.
+    pub fn is_high_level(self, level: i32) -> bool {
+        match self {
+            Self::None | Self::Snappy | Self::Lz4 => false,
+            Self::Gzip => i64::from(level) > i64::from(flate2::Compression::default().level()),
+            Self::Zstd => level > zstd::DEFAULT_COMPRESSION_LEVEL,
+        }
+    }
+
     /// Returns the codec for a `compression.type` value, or `None` if the name is unknown.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.name() == name)
@@ -117,8 +126,9 @@ pub fn compress_at(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<
             out.write_all(bytes).expect(MEMORY);
             out.finish().expect(MEMORY)
         }
+        // A stream of unknown size would get the level's largest tables: hundreds of MiB at level 22.
         Compression::Zstd => {
-            zstd::stream::encode_all(bytes, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL)).expect(MEMORY)
+            zstd::bulk::compress(bytes, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL)).expect(MEMORY)
         }
     }
 }
@@ -280,6 +290,14 @@ mod tests {
             assert_eq!(decompress(codec, truncated, 1 << 20), Err(CompressionError::Corrupt), "{codec:?}");
             assert_eq!(decompress(codec, &[], 1 << 20), Err(CompressionError::Corrupt), "{codec:?}");
         }
+    }
+
+    #[test]
+    fn zstd_sizes_its_window_for_the_input_at_highest_level() {
+        let compressed = compress_at(Compression::Zstd, Some(22), b"a small batch");
+        let mut decoder = zstd::stream::read::Decoder::new(&compressed[..]).unwrap();
+        decoder.window_log_max(10).unwrap();
+        assert_eq!(io::read_to_string(decoder).unwrap(), "a small batch");
     }
 
     #[test]

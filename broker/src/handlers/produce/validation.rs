@@ -4,6 +4,10 @@
 //! A batch of a few KiB can decompress to 64 MiB. Inline work is bounded by the bytes that the client sent, so that
 //! such a batch delays only its own connection. A request may decompress 128 MiB more than that; its further batches of
 //! this kind get `MESSAGE_TOO_LARGE`. [`ValidationSlots`] bounds the memory of all requests.
+//!
+//! Bytes do not bound the time of gzip and zstd compression: the client chooses the records, and perhaps the level, so
+//! that a batch of 100 KiB takes half a minute. Such a batch is never recompressed inline. At a level above the default
+//! it has threads of its own, and delays only other batches of that kind.
 
 use super::Rejection;
 use bytes::{Bytes, BytesMut};
@@ -23,7 +27,9 @@ use std::sync::Arc;
 
 /// The maximum number of ordinary batches that a broker validates on blocking threads at once.
 const VALIDATION_THREADS: usize = 4;
-/// The decompressed size above which a broker validates only one batch at a time, in bytes.
+/// The same for batches that are recompressed at a high level.
+const HIGH_LEVEL_THREADS: usize = 2;
+/// The decompressed size above which a [`SlotPool`] admits only one batch at a time, in bytes.
 const ORDINARY_BYTES_MAX: usize = 8 << 20;
 /// The bytes that a request of any size may decompress on blocking threads: enough for the largest valid batch.
 const REQUEST_ALLOWANCE_BYTES: usize = 128 << 20;
@@ -32,15 +38,27 @@ const INLINE_BYTES_MAX: usize = 128 << 10;
 /// The highest compression ratio of a batch that is validated inline.
 const INLINE_RATIO_MAX: usize = 32;
 
-/// The permits for validating a batch on a blocking thread. They bound the memory for decompression.
+/// The permits for validating a batch on a blocking thread. They bound the threads, and the memory for decompression.
 pub(crate) struct ValidationSlots {
-    ordinary: Arc<Semaphore>,
-    large: Arc<Semaphore>,
+    common: SlotPool,
+    high_level: SlotPool,
 }
 
 impl Default for ValidationSlots {
     fn default() -> Self {
-        Self { ordinary: Arc::new(Semaphore::new(VALIDATION_THREADS)), large: Arc::new(Semaphore::new(1)) }
+        Self { common: SlotPool::new(VALIDATION_THREADS), high_level: SlotPool::new(HIGH_LEVEL_THREADS) }
+    }
+}
+
+/// The permits for one kind of batch, by decompressed size.
+struct SlotPool {
+    ordinary: Arc<Semaphore>,
+    large: Arc<Semaphore>,
+}
+
+impl SlotPool {
+    fn new(ordinary: usize) -> Self {
+        Self { ordinary: Arc::new(Semaphore::new(ordinary)), large: Arc::new(Semaphore::new(1)) }
     }
 }
 
@@ -68,10 +86,12 @@ impl<'a> BatchValidator<'a> {
     ) -> Result<(Bytes, BatchHeader), Rejection> {
         let version = self.api_version;
         let compression = BatchHeader::parse(&records).ok().and_then(|header| header.compression());
-        let codecs = [compression, codec(&config).map(|(codec, _)| codec)];
+        let recompression = codec(&config).filter(|(codec, _)| compression != Some(*codec));
+        let codecs = [compression, recompression.map(|(codec, _)| codec)];
         let uses_codec = codecs.into_iter().flatten().any(|codec| codec != Compression::None);
         let cost = if uses_codec { records.len() } else { 0 };
-        if cost <= INLINE_BYTES_MAX {
+        let leveled = recompression.and_then(|(codec, level)| Some((codec, level?)));
+        if cost <= INLINE_BYTES_MAX && leveled.is_none() {
             self.inline_bytes += cost;
             if self.inline_bytes > INLINE_BYTES_MAX {
                 self.inline_bytes = cost;
@@ -82,7 +102,9 @@ impl<'a> BatchValidator<'a> {
                 result => return result.map(|header| (records, header)).map_err(Rejection::Batch),
             }
         }
-        let (mut slots, mut bytes_max) = (&self.slots.ordinary, ORDINARY_BYTES_MAX);
+        let is_high_level = leveled.is_some_and(|(codec, level)| codec.is_high_level(level));
+        let pool = if is_high_level { &self.slots.high_level } else { &self.slots.common };
+        let (mut slots, mut bytes_max) = (&pool.ordinary, ORDINARY_BYTES_MAX);
         loop {
             let slot = slots.clone().acquire_owned().await.expect("the semaphore is never closed");
             let (config, budget) = (config.clone(), bytes_max.min(self.allowance_bytes));
@@ -97,7 +119,7 @@ impl<'a> BatchValidator<'a> {
             if bytes_max == usize::MAX || result != Err(BatchError::OverBudget { budget: ORDINARY_BYTES_MAX }) {
                 return result.map(|header| (records, header)).map_err(Rejection::Batch);
             }
-            (slots, bytes_max) = (&self.slots.large, usize::MAX);
+            (slots, bytes_max) = (&pool.large, usize::MAX);
         }
     }
 }
@@ -124,7 +146,7 @@ fn validate(
     }
 }
 
-/// Returns the topic's codec and compression level, or `None` if the topic keeps the producer's codec.
+/// Returns the topic's codec and its level, if it has levels, or `None` if the topic keeps the producer's codec.
 fn codec(config: &TopicConfig) -> Option<(Compression, Option<i32>)> {
     match config.compression_type {
         CompressionType::Producer => None,
@@ -150,5 +172,73 @@ fn limits(config: &TopicConfig, version: i16) -> ProduceLimits {
                 after_ms_max: bounded(config.message_timestamp_after_max_ms),
             },
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{handlers::fixture::context, partition::tests::run};
+    use futures_util::FutureExt;
+    use metadata::{config::Properties, image::Image};
+    use protocol::{
+        api::PRODUCE,
+        ids::{ProducerEpoch, ProducerId, Sequence},
+        record_batch::BatchBuilder,
+    };
+
+    /// Validates a small batch in the codec `sent`, for a topic whose codec is `stored`. Returns its new codec.
+    async fn validate_small(
+        slots: &ValidationSlots,
+        sent: Compression,
+        stored: CompressionType,
+        level: i32,
+    ) -> Option<Compression> {
+        let config = TopicConfig {
+            compression_type: stored,
+            compression_gzip_level: level,
+            compression_zstd_level: level,
+            ..TopicConfig::resolve(&Image::default(), &Properties::new(), "orders")
+        };
+        let mut batch = BatchBuilder::new(sent);
+        batch.push(WallMillis(time::wall_now()), None, Some(b"value"), &[]);
+        let batch = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
+        let mut validator = BatchValidator::new(slots, &context(PRODUCE, 9));
+        validator.validate(batch, Arc::new(config)).await.ok()?.1.compression()
+    }
+
+    #[test]
+    fn small_batch_needs_blocking_thread_only_when_recompressed_with_gzip_or_zstd() {
+        run(|| async {
+            let slots = ValidationSlots { common: SlotPool::new(0), high_level: SlotPool::new(0) };
+            for (sent, stored, level, inline) in [
+                (Compression::None, CompressionType::Producer, 9, Some(Compression::None)),
+                (Compression::Zstd, CompressionType::Zstd, 22, Some(Compression::Zstd)),
+                (Compression::Gzip, CompressionType::Lz4, 9, Some(Compression::Lz4)),
+                (Compression::Gzip, CompressionType::Zstd, 22, None),
+                (Compression::None, CompressionType::Zstd, 3, None),
+                (Compression::None, CompressionType::Gzip, -1, None),
+            ] {
+                let validated = validate_small(&slots, sent, stored, level).now_or_never();
+                assert_eq!(validated, inline.map(Some), "{sent:?} to {stored:?}");
+            }
+        });
+    }
+
+    #[test]
+    fn recompression_at_high_level_shares_no_thread_with_other_batches() {
+        run(|| async {
+            for (stored, codec, default) in
+                [(CompressionType::Gzip, Compression::Gzip, 6), (CompressionType::Zstd, Compression::Zstd, 3)]
+            {
+                for (common, high_level, level) in [(1, 0, default), (0, 1, default + 1)] {
+                    let slots =
+                        ValidationSlots { common: SlotPool::new(common), high_level: SlotPool::new(high_level) };
+                    let validation = validate_small(&slots, Compression::None, stored, level);
+                    let validated = time::timeout(std::time::Duration::from_secs(1), validation).await;
+                    assert_eq!(validated.ok(), Some(Some(codec)), "level {level}");
+                }
+            }
+        });
     }
 }
