@@ -399,10 +399,7 @@ impl LogCompaction {
                 self.log.check()?;
                 let marker = if header.is_control() { EndTransactionMarker::from_batch(bytes) } else { None };
                 let is_last = is_last && last_non_empty == Some(at);
-                // No checksum covers the checkpoint, and no batch contradicts a start offset that has moved into a gap.
-                let is_new_epoch = plan.last_epoch.replace(header.leader_epoch) != Some(header.leader_epoch);
-                let starts_epoch =
-                    (is_new_epoch && header.leader_epoch.0 > 0) || self.epochs.starts_epoch(header.base_offset);
+                let starts_epoch = self.starts_epoch(&header, plan.last_epoch.replace(header.leader_epoch));
                 let stored = StoredBatch { header: &header, bytes, marker, is_last, starts_epoch };
                 let mut removed = Vec::new();
                 let result = self.filter.apply(&stored, &plan.map, &mut plan.transactions, &mut |offset| {
@@ -448,6 +445,13 @@ impl LogCompaction {
             cleaned_to: last.end_offset.min(self.filter.first_uncleanable),
             batches: observed,
         }))
+    }
+
+    /// Returns whether the batch is the first of a leader epoch other than 0. The checkpoint alone cannot decide that:
+    /// it has no checksum, and no batch contradicts a start offset that has moved into a gap.
+    fn starts_epoch(&self, header: &BatchHeader, previous: Option<LeaderEpoch>) -> bool {
+        let is_new = header.leader_epoch.0 > 0 && previous != Some(header.leader_epoch);
+        is_new || self.epochs.starts_epoch(header.base_offset)
     }
 
     fn batches<'a>(&'a self, source: &'a SourceSegment) -> Result<CheckedBatches<'a>, LogError> {
