@@ -1,4 +1,4 @@
-//! The addresses of the controllers, which all of a broker's links share.
+//! The addresses of the controllers and the last known leader, which all of a broker's links share.
 //!
 //! A broker with `controller.quorum.voters` uses exactly those while the quorum is static. Otherwise it learns the voters
 //! from the controllers (KIP-853).
@@ -14,6 +14,15 @@ use std::{
 /// The `host:port` of each controller, by node id.
 pub type Voters = BTreeMap<BrokerId, String>;
 
+/// A controller that has claimed to lead the quorum, and its Raft term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QuorumLeader {
+    /// Its node id.
+    pub id: BrokerId,
+    /// The term in which it leads.
+    pub term: u64,
+}
+
 /// Where a broker finds the controllers.
 pub struct ControllerAddresses {
     cluster_id: String,
@@ -22,6 +31,7 @@ pub struct ControllerAddresses {
     known: watch::Sender<Voters>,
     /// Whether the controllers' word counts more than the configuration.
     learns: AtomicBool,
+    leader: watch::Sender<Option<QuorumLeader>>,
 }
 
 impl ControllerAddresses {
@@ -32,6 +42,7 @@ impl ControllerAddresses {
             configured: voters.values().chain(bootstrap_servers).cloned().collect(),
             learns: AtomicBool::new(voters.is_empty() || !stored.is_empty()),
             known: watch::channel(voters.clone().into_iter().chain(stored).collect()).0,
+            leader: watch::channel(None).0,
         }
     }
 
@@ -77,6 +88,16 @@ impl ControllerAddresses {
             self.known.send_if_modified(|known| std::mem::replace(known, next) != *known);
         }
         true
+    }
+
+    /// Returns the leader that a link has discovered last.
+    pub fn leader(&self) -> Option<QuorumLeader> {
+        *self.leader.borrow()
+    }
+
+    /// Records the leader that a link has discovered.
+    pub fn set_leader(&self, leader: QuorumLeader) {
+        self.leader.send_replace(Some(leader));
     }
 
     /// Records that the quorum is dynamic, so that the configured voters no longer count.

@@ -9,12 +9,15 @@
 //! A lost host does not close its connections, and a forwarded request may time out before its own link detects the
 //! loss.
 
-use crate::controller_addresses::ControllerAddresses;
+mod claims;
+
+use crate::controller_addresses::{ControllerAddresses, QuorumLeader};
+use claims::LeaderClaims;
 use client::{ClientError, Connection, ConnectionOptions};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
-use protocol::internal::ReplicaLogInfoResponse;
+use protocol::internal::{ReplicaLogInfoResponse, leader_term};
 use protocol::messages::{
     AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatResponse,
     BrokerRegistrationResponse, DescribeClusterRequest, EnvelopeResponse, Request,
@@ -35,6 +38,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// How long one attempt waits for a controller before the link rediscovers the active controller.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_000);
+
+/// How long a claim of an outdated term waits for a better one. A lost controller must not hold up the discovery.
+const OUTDATED_CLAIM_WAIT: Duration = Duration::from_millis(200);
 
 /// The initial and the maximum retry backoff.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -121,9 +127,6 @@ pub struct ControllerLink {
 #[derive(Default)]
 struct LinkState {
     active: Option<ActiveConnection>,
-    /// The controller that failed last. Other controllers may still report it as active, so only its own report is
-    /// trusted.
-    suspect: Option<BrokerId>,
     round_trip: Duration,
 }
 
@@ -234,8 +237,7 @@ impl ControllerLink {
             };
             let cause = match response {
                 Ok(response) if response.error_code() != ErrorCode::NotController.code() => {
-                    let mut state = self.state.lock();
-                    (state.suspect, state.round_trip) = (None, time::now() - sent_at);
+                    self.state.lock().round_trip = time::now() - sent_at;
                     return Ok(response);
                 }
                 Ok(_) => None,
@@ -275,7 +277,6 @@ impl ControllerLink {
         let mut state = self.state.lock();
         if state.active.as_ref().is_some_and(|active| active.connection.is_same(&abandoned.connection)) {
             state.active = None;
-            state.suspect = Some(abandoned.id);
             drop(state);
             self.abandoned.notify_waiters();
         }
@@ -284,7 +285,7 @@ impl ControllerLink {
     fn connected(&self) -> Option<ActiveConnection> {
         let mut state = self.state.lock();
         if state.active.as_ref().is_some_and(|active| active.connection.is_closed()) {
-            state.suspect = state.active.take().map(|active| active.id);
+            state.active = None;
         }
         state.active.clone()
     }
@@ -304,12 +305,13 @@ impl ControllerLink {
     pub async fn refresh_voters(&self, deadline: Instant) {
         let Ok(active) = self.active(deadline).await else { return };
         let Some(address) = self.controllers.known().remove(&active.id) else { return self.abandon(&active) };
-        if self.describe(Some(active.id), &address, &active.connection).await != Some(active.id) {
+        let described = self.describe(Some(active.id), &address, &active.connection).await;
+        if described.and_then(|(_, leader)| leader) != Some(active.id) {
             self.abandon(&active);
         }
     }
 
-    /// Queries all controllers concurrently, with backoff, until one reports a reachable active controller.
+    /// Queries all controllers concurrently, with backoff, until one claims to lead.
     async fn discover(&self) -> ActiveConnection {
         let _discovery = self.discovery.lock().await;
         let mut backoff = BACKOFF_MIN;
@@ -318,8 +320,8 @@ impl ControllerLink {
             if let Some(active) = self.connected() {
                 return active;
             }
-            let suspect = self.state.lock().suspect;
-            if let Some(active) = self.query_all(suspect).await {
+            if let Some((term, active)) = self.query_all().await {
+                self.controllers.set_leader(QuorumLeader { id: active.id, term });
                 self.state.lock().active = Some(active.clone());
                 for sibling in &self.siblings {
                     sibling.on_active_discovered(active.id);
@@ -331,28 +333,43 @@ impl ControllerLink {
         }
     }
 
-    async fn query_all(&self, suspect: Option<BrokerId>) -> Option<ActiveConnection> {
+    /// Returns the leader and its term. Only a controller's own claim counts, because a follower keeps naming a leader
+    /// that has failed or has lost its majority.
+    async fn query_all(&self) -> Option<(u64, ActiveConnection)> {
         let query = |(id, address): (Option<BrokerId>, String)| async move {
             let connection = self.connect(&address).await?;
             Some((id, self.describe(id, &address, &connection).await?, connection))
         };
-        let mut queries: FuturesUnordered<_> = self.controllers.candidates().into_iter().map(query).collect();
-        while let Some(response) = queries.next().await {
-            let Some((id, reported, connection)) = response else { continue };
-            if id == Some(reported) {
-                return Some(ActiveConnection { id: reported, connection });
-            }
-            let address = self.controllers.known().remove(&reported).filter(|_| suspect != Some(reported));
-            let Some(address) = address else { continue };
-            if let Some(connection) = self.connect(&address).await {
-                return Some(ActiveConnection { id: reported, connection });
+        let mut queried = self.controllers.candidates();
+        let mut queries: FuturesUnordered<_> = queried.iter().cloned().map(query).collect();
+        let mut claims = LeaderClaims::new(self.controllers.leader().map_or(0, |leader| leader.term));
+        while !claims.is_decided() {
+            let next = if claims.has_claim() {
+                time::timeout(OUTDATED_CLAIM_WAIT, queries.next()).await.ok().flatten()
+            } else {
+                queries.next().await
+            };
+            let Some(response) = next else { break };
+            let Some((id, (term, leader), connection)) = response else { continue };
+            let claimant = id.filter(|_| id == leader);
+            claims.on_response(term, claimant.map(|id| ActiveConnection { id, connection }));
+            // The response may have brought the leader's address, or the id of a bootstrap server.
+            let named = leader.and_then(|id| Some((leader, self.controllers.known().remove(&id)?)));
+            if let Some(named) = named.filter(|named| !queried.contains(named)) {
+                queried.push(named.clone());
+                queries.push(query(named));
             }
         }
-        None
+        claims.into_best()
     }
 
-    /// Asks controller `id` for the voters, and returns the one that it reports as active.
-    async fn describe(&self, id: Option<BrokerId>, address: &str, connection: &Connection) -> Option<BrokerId> {
+    /// Asks controller `id` for the voters, and returns its term and the leader that it names.
+    async fn describe(
+        &self,
+        id: Option<BrokerId>,
+        address: &str,
+        connection: &Connection,
+    ) -> Option<(u64, Option<BrokerId>)> {
         // Endpoint type 2 selects the controller endpoints (KIP-919).
         let request = DescribeClusterRequest::default().with_endpoint_type(2);
         let response = connection.call_with_timeout(&request, CONNECT_TIMEOUT).await.ok()?;
@@ -365,7 +382,7 @@ impl ControllerLink {
             );
         }
         let is_usable = response.error_code == ErrorCode::None.code() && self.controllers.learn(id, address, &response);
-        BrokerId::from_wire(response.controller_id.0).filter(|_| is_usable)
+        is_usable.then(|| (leader_term(&response), BrokerId::from_wire(response.controller_id.0)))
     }
 
     async fn connect(&self, address: &str) -> Option<Connection> {

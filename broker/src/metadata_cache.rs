@@ -163,6 +163,7 @@ impl MetadataCache {
             let known = source.controllers.known();
             connections.retain(|id, _| known.contains_key(id));
             selector.set_controllers(known.keys().copied().collect());
+            selector.follow(source.controllers.leader());
             let target = selector.target();
             let response = runtime::select! {
                 response = self.fetch(&source, &mut connections, (target, &known[&target]), round_trip) => response,

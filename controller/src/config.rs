@@ -31,8 +31,6 @@ pub struct ControllerConfig {
     pub broker_session_timeout: Duration,
     /// The name of the inter-broker listener, on which the controller probes brokers.
     pub inter_broker_listener: String,
-    /// How long this controller remains the quorum leader without contact with a majority.
-    pub quorum_timeout: Duration,
     /// The interval between automatic preferred leader elections; `None` disables them.
     pub balance_interval: Option<Duration>,
     /// The timeout for requests that do not specify one.
@@ -66,11 +64,12 @@ impl ControllerConfig {
         let bytes = |name: &str| usize::try_from(properties.unsigned(name)).unwrap_or(usize::MAX);
         let snapshot_bytes = bytes("metadata.log.max.record.bytes.between.snapshots");
         let defaults = QuorumOptions::default();
-        let mut quorum =
-            QuorumOptions { snapshot_bytes, recent_bytes: defaults.recent_bytes.min(snapshot_bytes), ..defaults };
+        let recent_bytes = defaults.recent_bytes.min(snapshot_bytes);
+        let fetch_timeout = millis("controller.quorum.fetch.timeout.ms");
+        let mut quorum = QuorumOptions { fetch_timeout, snapshot_bytes, recent_bytes, ..defaults };
         if !properties.has_fast_failover() {
             // A follower waits for the leader's lease and then for its own timeout, each up to one election timeout.
-            quorum = quorum.with_election_timeout(millis("controller.quorum.fetch.timeout.ms") / 2);
+            quorum = quorum.with_election_timeout(fetch_timeout / 2);
         } else if properties.get("controller.quorum.election.timeout.ms").is_some() {
             quorum = quorum.with_election_timeout(millis("controller.quorum.election.timeout.ms"));
         }
@@ -85,7 +84,6 @@ impl ControllerConfig {
             dynamic: DynamicQuorumConfig::default(),
             broker_session_timeout: millis("broker.session.timeout.ms"),
             inter_broker_listener: inter_broker_listener.unwrap_or_default(),
-            quorum_timeout: millis("controller.quorum.fetch.timeout.ms"),
             balance_interval,
             request_timeout: Duration::from_secs(10),
             quorum,

@@ -86,7 +86,6 @@ pub struct Controller {
     /// The value of `gregor.log.dir.io.timeout.ms`.
     io_timeout: Duration,
     decisions: ControllerHandle,
-    quorum_timeout: Duration,
     metrics: Arc<ServerMetrics>,
     listeners: Vec<Arc<ListenerSecurity>>,
     disk: Disk,
@@ -152,7 +151,6 @@ impl Controller {
             commands,
             handle: decisions.clone(),
             prober: prober.clone(),
-            quorum_timeout: config.quorum_timeout,
             balance_interval: config.balance_interval,
             shutdown: event_loop,
         };
@@ -179,7 +177,6 @@ impl Controller {
             raft,
             io_timeout: Duration::from_millis(config.properties.unsigned("gregor.log.dir.io.timeout.ms")),
             decisions,
-            quorum_timeout: config.quorum_timeout,
             metrics,
             listeners: secured,
             disk,

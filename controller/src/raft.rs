@@ -10,6 +10,7 @@ mod codec;
 mod configuration;
 mod contact;
 mod description;
+mod leadership;
 mod log_store;
 mod members;
 mod membership;
@@ -30,12 +31,10 @@ use contact::LeaderContact;
 use log_store::{LogOwner, LogStore};
 use network::{PeerOptions, SnapshotMessage};
 use openraft::{
-    Config, ServerState, SnapshotPolicy,
+    Config, SnapshotPolicy,
     errors::{ClientWriteError, RaftError},
     impls::ProgressResponder,
-    metrics::RaftServerMetrics,
     raft::{AppendEntriesRequest, VoteRequest},
-    vote::RaftLeaderId,
 };
 use parts::{MessagePart, Reassembly};
 use peers::Peers;
@@ -46,7 +45,7 @@ use protocol::{
 };
 use runtime::{
     disk::Disk,
-    sync::{AsyncMutex, Lock, watch},
+    sync::{AsyncMutex, Lock},
     time,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -58,6 +57,7 @@ use voter::{LocalVoter, LoggedVoters};
 
 pub use configuration::{DynamicQuorumConfig, QuorumConfig, QuorumOptions};
 pub use description::MemberState;
+pub use leadership::{Leadership, LeadershipWatch};
 pub use log_store::LogOpenError;
 pub use members::{MemberEndpoint, Members, ReplicaKey};
 
@@ -154,37 +154,6 @@ pub enum CommitError {
     Stopped(String),
 }
 
-/// This controller's view of the current term and leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Leadership {
-    /// The term of this controller's latest vote.
-    pub term: u64,
-    /// The current leader, if known.
-    pub leader: Option<BrokerId>,
-    /// Whether this controller is the leader.
-    pub is_leader: bool,
-}
-
-/// A subscription to leadership changes.
-pub struct LeadershipWatch(watch::Receiver<RaftServerMetrics<RaftTypes>>);
-
-impl LeadershipWatch {
-    /// Returns the current leadership and marks it as seen.
-    pub fn current(&mut self) -> Leadership {
-        let metrics = self.0.borrow_and_update();
-        Leadership {
-            term: metrics.vote.leader_id.term(),
-            leader: metrics.current_leader,
-            is_leader: metrics.state == ServerState::Leader,
-        }
-    }
-
-    /// Waits for a change. Returns `false` if Raft has stopped.
-    pub async fn changed(&mut self) -> bool {
-        self.0.changed().await.is_ok()
-    }
-}
-
 /// A handle to this controller's Raft node. Clones share the node.
 #[derive(Clone)]
 pub struct Raft {
@@ -195,6 +164,7 @@ pub struct Raft {
     peers: Peers,
     reassembly: Arc<Lock<Reassembly>>,
     contact: Arc<LeaderContact>,
+    leadership: LeadershipWatch,
     /// Held while the leader changes the members.
     change: Arc<AsyncMutex<()>>,
     quorum: Arc<QuorumConfig>,
@@ -225,7 +195,9 @@ impl Raft {
         let raft = openraft::Raft::new(quorum.node_id, Arc::new(config), peers.clone(), log.clone(), machine.clone())
             .await
             .map_err(|error| RaftStartError::Raft(error.to_string()))?;
+        let leadership = LeadershipWatch::new(raft.server_metrics(), raft.metrics(), options.contact_timeout());
         voter.server.get_or_init(|| raft.server_metrics());
+        voter.leadership.get_or_init(|| leadership.clone());
         let prepared = async {
             voter.check_directory_id()?;
             voter.begin_change().await
@@ -237,7 +209,7 @@ impl Raft {
         }
         let reassembly = Arc::new(Lock::new(REASSEMBLY_RANK, Reassembly::default()));
         let (contact, change, options) = (Arc::default(), Arc::new(AsyncMutex::new(())), Arc::new(options));
-        Ok(Self { raft, machine, log, voter, peers, reassembly, contact, change, quorum, options })
+        Ok(Self { raft, machine, log, voter, peers, reassembly, contact, leadership, change, quorum, options })
     }
 
     /// Returns the voters and the observers, as far as this controller knows them.
@@ -285,17 +257,7 @@ impl Raft {
 
     /// Subscribes to leadership changes.
     pub fn leadership(&self) -> LeadershipWatch {
-        LeadershipWatch(self.raft.server_metrics())
-    }
-
-    /// Returns whether a majority acknowledged this leader within `age`. If not, a new leader may have been elected.
-    pub fn quorum_acked_within(&self, age: Duration) -> bool {
-        if self.members().voters().0.iter().eq([&self.quorum.node_id]) {
-            return true;
-        }
-        let metrics = self.raft.metrics();
-        let acked = metrics.borrow().last_quorum_acked;
-        acked.is_some_and(|acked| acked.into_inner().elapsed() <= age)
+        self.leadership.clone()
     }
 
     /// Returns the reason if Raft has failed, for example on a log I/O error.

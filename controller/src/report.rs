@@ -14,7 +14,7 @@ impl Controller {
             Some("the controller is not a member of the quorum: its log has the reason")
         } else if !self.raft.is_voting() {
             Some("the controller has not caught up with the quorum yet")
-        } else if !self.raft.has_quorum(self.quorum_timeout).await {
+        } else if !self.raft.has_quorum().await {
             Some("the controller quorum has no leader, or this controller has not caught up with it")
         } else {
             None
@@ -45,7 +45,7 @@ impl Controller {
         out.gauge(
             "kafka_controller_kafkacontroller_activecontrollercount",
             "1 if this node is the active controller, otherwise 0",
-            i64::from(leadership.is_leader && self.raft.quorum_acked_within(self.quorum_timeout)),
+            i64::from(leadership.is_leader),
         )?;
         out.counter(
             "kafka_controller_controllerstats_uncleanleaderelections_total",

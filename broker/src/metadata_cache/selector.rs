@@ -1,9 +1,11 @@
 //! Pure. Controller selection and failover for metadata fetches.
 //!
 //! Any controller serves fetches, but one that is partitioned from the quorum serves stale metadata. The broker
-//! therefore prefers the quorum leader and fails over when a fetch fails. After a period without new records it also
-//! probes another controller, so that it cannot remain on a deposed leader. Driven by `metadata_cache`.
+//! therefore prefers the quorum leader and fails over when a fetch fails. It moves to each leader that the broker's
+//! links discover, and after a period without new records it probes another controller, so that it cannot remain in a
+//! minority. Driven by `metadata_cache`.
 
+use crate::controller_addresses::QuorumLeader;
 use protocol::ids::{BrokerId, MonotonicMillis};
 use std::time::Duration;
 
@@ -25,6 +27,8 @@ pub(super) struct ControllerSelector {
     last_probed: usize,
     failures: usize,
     idle_since: MonotonicMillis,
+    /// The leader that the links had discovered before the last fetch.
+    discovered: Option<QuorumLeader>,
 }
 
 impl ControllerSelector {
@@ -35,13 +39,24 @@ impl ControllerSelector {
     pub(super) fn new(controllers: Vec<BrokerId>, start: u64, now: MonotonicMillis) -> Self {
         assert!(!controllers.is_empty(), "a broker has at least one controller");
         let current = usize::try_from(start % controllers.len() as u64).expect("the remainder is less than the length");
-        Self { controllers, current, last_probed: current, failures: 0, idle_since: now }
+        Self { controllers, current, last_probed: current, failures: 0, idle_since: now, discovered: None }
     }
 
     /// Replaces the controllers, of which there must be one. The target stays if it is among them.
     pub(super) fn set_controllers(&mut self, controllers: Vec<BrokerId>) {
         self.current = controllers.iter().position(|id| *id == self.target()).unwrap_or(0);
         self.controllers = controllers;
+    }
+
+    /// Moves to the leader that the links have discovered, if it is a new one. A known one may have failed since.
+    pub(super) fn follow(&mut self, discovered: Option<QuorumLeader>) {
+        if std::mem::replace(&mut self.discovered, discovered) != discovered {
+            self.current = self.index_of(discovered.map(|leader| leader.id)).unwrap_or(self.current);
+        }
+    }
+
+    fn index_of(&self, controller: Option<BrokerId>) -> Option<usize> {
+        self.controllers.iter().position(|id| Some(*id) == controller)
     }
 
     /// Returns the controller to fetch from.
@@ -66,7 +81,7 @@ impl ControllerSelector {
         if has_changes {
             self.idle_since = now;
         }
-        let leader = leader.and_then(|leader| self.controllers.iter().position(|controller| *controller == leader));
+        let leader = self.index_of(leader);
         let idle_max = if leader.is_some() { IDLE_MAX_MS } else { LEADERLESS_MAX_MS };
         if now.since(self.idle_since) >= idle_max {
             self.idle_since = now;
@@ -94,6 +109,17 @@ mod tests {
         assert_eq!(selector.target(), BrokerId(3));
         selector.on_response(Some(BrokerId(3)), false, MonotonicMillis(500));
         assert_eq!(selector.target(), BrokerId(3));
+    }
+
+    #[test]
+    fn selector_leaves_deposed_leader_once_when_link_discovers_later_term() {
+        let (mut selector, elected) = (selector(), Some(QuorumLeader { id: BrokerId(2), term: 4 }));
+        selector.on_response(Some(BrokerId(1)), false, MonotonicMillis(500));
+        selector.follow(elected);
+        assert_eq!(selector.target(), BrokerId(2));
+        let _ = selector.on_failure();
+        selector.follow(elected);
+        assert_eq!(selector.target(), BrokerId(3), "the link may not have noticed the failure yet");
     }
 
     #[test]

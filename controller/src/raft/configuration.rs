@@ -18,6 +18,8 @@ pub struct QuorumOptions {
     pub election_timeout_min: Duration,
     /// The maximum time without a heartbeat before a follower starts an election.
     pub election_timeout_max: Duration,
+    /// `controller.quorum.fetch.timeout.ms`: how long a leader keeps leading without hearing from a majority.
+    pub fetch_timeout: Duration,
     /// The number of entries since the last snapshot that triggers a new snapshot.
     pub snapshot_entries: u64,
     /// The bytes of records since the last snapshot that trigger a new snapshot, if reached first.
@@ -36,6 +38,7 @@ impl Default for QuorumOptions {
             heartbeat_interval: Duration::from_millis(80),
             election_timeout_min: Duration::from_millis(250),
             election_timeout_max: Duration::from_millis(500),
+            fetch_timeout: Duration::from_secs(2),
             snapshot_entries: 5_000,
             snapshot_bytes: 20 << 20,
             retained_entries: 1_000,
@@ -58,6 +61,12 @@ impl QuorumOptions {
             election_timeout_max: timeout,
             ..self
         }
+    }
+
+    /// Returns how long contact between a leader and a follower counts. Heartbeats are spaced by the election timeout, so
+    /// a shorter fetch timeout could expire between two of them.
+    pub(super) fn contact_timeout(&self) -> Duration {
+        self.fetch_timeout.max(self.election_timeout_max)
     }
 }
 

@@ -1,5 +1,5 @@
-//! Whether this controller is part of a working quorum. Raft's own state does not say: a leader without a majority
-//! stays leader, and with pre-votes a follower keeps its last leader until another one is elected.
+//! Whether this controller is part of a working quorum. Raft's own state does not say: with pre-votes, a follower keeps
+//! its last leader until another one is elected.
 
 use super::{Raft, types::RaftTypes};
 use openraft::{
@@ -42,18 +42,17 @@ impl Raft {
         Ok(response)
     }
 
-    /// Returns whether, within `age`, a majority has acknowledged this leader, or this follower has heard from a
-    /// leader. A follower must also have caught up since it started, and reach a majority.
-    pub async fn has_quorum(&self, age: Duration) -> bool {
-        let age = age.max(self.options.election_timeout_max);
+    /// Returns whether this controller leads, or has recently heard from a leader. A follower must also have caught up
+    /// since it started, and reach a majority.
+    pub async fn has_quorum(&self) -> bool {
         if self.leadership().current().is_leader {
-            return self.quorum_acked_within(age);
+            return true;
         }
         // A leader keeps sending heartbeats to a minority, so its follower must count the voters unless two suffice.
         let mut voters = self.members();
         voters.nodes.retain(|_, member| member.is_voter);
         let (majority, own) = (voters.voters().majority(), usize::from(voters.has_voter(self.quorum.key())));
-        self.has_leader_contact(age)
+        self.has_leader_contact(self.options.contact_timeout())
             && (majority <= 1 + own || self.peers.statuses(&voters).await.len() + own >= majority)
     }
 

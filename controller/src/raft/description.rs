@@ -1,7 +1,6 @@
 //! The leader's view of the voters and observers, for DescribeQuorum.
 
 use super::{Raft, members::Member};
-use openraft::{ServerState, vote::RaftLeaderId};
 use protocol::ids::BrokerId;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -31,10 +30,8 @@ impl Raft {
     /// Returns the quorum's replication state, or `None` if this controller is not the leader.
     pub fn describe(&self) -> Option<QuorumState> {
         let end = |index: Option<u64>| index.map_or(0, |index| i64::try_from(index).unwrap_or(i64::MAX - 1) + 1);
+        let leadership = Some(self.leadership().current()).filter(|leadership| leadership.is_leader)?;
         let metrics = self.raft.metrics().borrow().clone();
-        if metrics.state != ServerState::Leader {
-            return None;
-        }
         let (replication, heartbeat) = (metrics.replication.unwrap_or_default(), metrics.heartbeat.unwrap_or_default());
         let state = |id: BrokerId, member| {
             if id == self.quorum.node_id {
@@ -49,7 +46,7 @@ impl Raft {
             MemberState { member, log_end: end(matched), since_contact }
         };
         Some(QuorumState {
-            term: metrics.vote.leader_id.term(),
+            term: leadership.term,
             committed_end: end(metrics.local_committed.as_ref().map(|log_id| log_id.index)),
             members: self.members().nodes.into_iter().map(|(id, member)| (id, state(id, member))).collect(),
         })

@@ -38,16 +38,16 @@ impl Raft {
     /// must not campaign for it. The timer fires five times per heartbeat interval, and a leader without followers has
     /// no use for it.
     pub(super) async fn follow_members(&self) -> Result<(), BackgroundError> {
-        let (mut leadership, mut participation) = (self.leadership(), self.voter.participation.subscribe());
+        let (mut server, mut participation) = (self.raft.server_metrics(), self.voter.participation.subscribe());
         loop {
-            let is_leader = leadership.current().is_leader;
+            let is_elected = server.borrow_and_update().state.is_leader();
             let is_voting = *participation.borrow_and_update() == Participation::Voting;
             let (members, key) = (self.members(), self.quorum.key());
             let is_member = members.get(key).is_some() || self.voter.committed_members().get(key).is_some();
             self.raft.runtime_config().elect(is_voting && is_member);
-            self.raft.runtime_config().tick(!is_leader || members.nodes.len() > 1);
+            self.raft.runtime_config().tick(!is_elected || members.nodes.len() > 1);
             runtime::select! {
-                is_running = leadership.changed() => if !is_running { return Ok(()) },
+                changed = server.changed() => if changed.is_err() { return Ok(()) },
                 _ = participation.changed() => {}
             }
         }
@@ -55,8 +55,8 @@ impl Raft {
 
     /// Waits until this controller is one of the voters.
     pub(super) async fn wait_until_voter(&self) {
-        let mut leadership = self.leadership();
-        while !self.members().has_voter(self.quorum.key()) && leadership.changed().await {}
+        let mut server = self.raft.server_metrics();
+        while !self.members().has_voter(self.quorum.key()) && server.changed().await.is_ok() {}
     }
 
     /// Does the periodic work of a dynamic quorum. A static one has none until `kraft.version` is upgraded.

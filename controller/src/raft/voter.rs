@@ -5,14 +5,14 @@
 //! the voter set changes through restarts. Once the log lists the members of a dynamic quorum, it alone counts.
 
 use super::{
-    DIRECTORY, QuorumConfig, RaftStartError,
+    DIRECTORY, LeadershipWatch, QuorumConfig, RaftStartError,
     admission::{Participation, QuorumView, RaftProgress, VoterSet, VoterStatus},
     applied::AppliedMetadata,
     log_store::LogStore,
     members::{Members, ReplicaKey},
     types::{LogId, RaftTypes, StoredMembership, Vote},
 };
-use openraft::{ServerState, metrics::RaftServerMetrics};
+use openraft::metrics::RaftServerMetrics;
 use protocol::ids::BrokerId;
 use requests::address::is_loopback;
 use runtime::{
@@ -118,6 +118,8 @@ pub struct LocalVoter {
     is_dynamic: AtomicBool,
     /// Raft's role and membership, once it has started.
     pub server: OnceLock<watch::Receiver<RaftServerMetrics<RaftTypes>>>,
+    /// Who leads the quorum, once Raft has started.
+    pub leadership: OnceLock<LeadershipWatch>,
     /// The address that each member last gave as its own.
     advertised: Lock<BTreeMap<ReplicaKey, String>>,
     /// The latest status that a member of an existing dynamic quorum has sent while this controller had found none.
@@ -182,6 +184,7 @@ impl LocalVoter {
             quorum,
             is_dynamic: AtomicBool::new(is_dynamic),
             server: OnceLock::new(),
+            leadership: OnceLock::new(),
             advertised: Lock::new(RANK, BTreeMap::new()),
             caller: Lock::new(RANK, None),
             loopback_warning: std::sync::Once::new(),
@@ -315,7 +318,7 @@ impl LocalVoter {
             directory_id: self.quorum.key().directory_id,
             address: self.address(),
             is_dynamic: self.is_dynamic(),
-            is_leader: self.server.get().is_some_and(|server| server.borrow().state == ServerState::Leader),
+            is_leader: self.leadership.get().is_some_and(|leadership| leadership.clone().current().is_leader),
             members: self.logged_members(|server| &server.membership_config),
             initial_voters: self.quorum.initial_voters(),
         };

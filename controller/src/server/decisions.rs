@@ -1,9 +1,9 @@
 //! The controller's event loop: a single task that batches requests, commits their records and then responds.
 //!
-//! It processes requests only while this controller is active, that is, the Raft leader with all entries of earlier
-//! terms applied. Otherwise it rejects them with `NOT_CONTROLLER`. Each request runs against the committed image plus
-//! the records of the earlier requests in its batch, and one log entry holds the records of the whole batch. No
-//! response is sent before that entry is committed *and* applied. The Kafka logic is in [`ControllerState`].
+//! It processes requests only while this controller is active, that is, the quorum's leader with all entries of
+//! earlier terms applied. Otherwise it rejects them with `NOT_CONTROLLER`. Each request runs against the committed
+//! image plus the records of the earlier requests in its batch, and one log entry holds the records of the whole batch.
+//! No response is sent before that entry is committed *and* applied. The Kafka logic is in [`ControllerState`].
 
 use super::{
     batch::{DecisionBatch, QueuedRequest, RequestQueue, Submission},
@@ -127,8 +127,6 @@ pub struct ActiveController {
     pub handle: ControllerHandle,
     /// Probes brokers for liveness.
     pub prober: Arc<BrokerProber>,
-    /// The maximum time that the controller stays active without an acknowledgement from a majority.
-    pub quorum_timeout: Duration,
     /// The interval between preferred leader elections, or `None` if they are disabled.
     pub balance_interval: Option<Duration>,
     /// The signal that stops the event loop.
@@ -260,7 +258,7 @@ impl ActiveController {
         let mut timers = Timers { sleep: time::sleep(RETRY_BACKOFF), balance: self.next_balance() };
         loop {
             if in_flight.is_none() && !queue.is_empty() {
-                if !self.raft.quorum_acked_within(self.quorum_timeout) {
+                if !leadership.current().is_leader {
                     return ResignReason::LeadershipLost;
                 }
                 // Drain the channel, so that heartbeats that arrived during the last commit join the next batch
@@ -292,7 +290,7 @@ impl ActiveController {
                 }
                 Some(command) = self.commands.recv(), if idle => self.handle_command(command, queue),
                 () = &mut timers.sleep, if idle => {
-                    if !self.raft.quorum_acked_within(self.quorum_timeout) {
+                    if !leadership.current().is_leader {
                         return ResignReason::LeadershipLost;
                     }
                     self.tick(&mut timers, queue);

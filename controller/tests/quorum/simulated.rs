@@ -1,10 +1,19 @@
 //! Simulated quorum tests with crashes and power losses: no acknowledged change is lost, and all nodes apply the same
 //! records.
 
-use crate::support::{CLUSTER, FakeBroker, RequestOutcome, default_deadline};
+use crate::support::{CLUSTER, FakeBroker, RequestOutcome, connect, default_deadline, fetch_metadata};
 use gregor_controller::{Controller, ControllerConfig, QuorumOptions, event::ControllerEvent};
 use metadata::config::Properties;
-use protocol::ids::{BrokerId, MetadataOffset};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{BrokerId, MetadataOffset},
+    internal::{MetadataPosition, leader_term},
+    messages::{
+        DescribeClusterRequest, DescribeQuorumRequest,
+        describe_quorum_request::{PartitionData, TopicData},
+        topic_name,
+    },
+};
 use runtime::{
     disk::Disk,
     net::Listener,
@@ -326,6 +335,59 @@ fn quorum_fails_over_when_leader_disk_fails() {
         assert!(history.lock().unwrap().created.len() > before + 20, "the remaining controllers must make progress");
         let second = quorum.running.lock().unwrap().values().find_map(|controller| controller.leader());
         assert!(second.is_some_and(|second| second != first));
+    });
+    assert_eq!(outcome.result, Ok(()));
+}
+
+/// Returns a controller's term, and whether it claims to lead. All of its responses must agree on that.
+async fn claim_of(id: BrokerId, address: &str) -> (u64, bool) {
+    let connection = connect(address).await.unwrap();
+    let cluster = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await.unwrap();
+    let topic = TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
+    let topics = vec![topic.with_partitions(vec![PartitionData::default()])];
+    let quorum = connection.call(&DescribeQuorumRequest::default().with_topics(topics)).await.unwrap();
+    let start = MetadataPosition { offset: MetadataOffset(0), term_id: None };
+    let fetched = fetch_metadata(&connection, CLUSTER, start, 0).await;
+    let claims = cluster.controller_id.0 == id.0;
+    assert_eq!((quorum.error_code != ErrorCode::NotController.code(), fetched.leader_id == id), (claims, claims));
+    (leader_term(&cluster), claims)
+}
+
+#[test]
+fn leader_stops_claiming_leadership_and_resigns_when_cut_off_during_commit() {
+    let outcome = simulation::run(1, simulation::SimOptions::default(), || async {
+        let resignations = Arc::new(Mutex::new(Vec::new()));
+        let recorded = resignations.clone();
+        simulation::subscribe(Box::new(move |_, event| {
+            if let Some(ControllerEvent::Resigned { term }) = (event as &dyn Any).downcast_ref() {
+                recorded.lock().unwrap().push(*term);
+            }
+        }));
+        let quorum = SimulatedQuorum::new();
+        quorum.nodes.keys().for_each(|id| quorum.boot(*id));
+        let (client, is_done) = (simulation::add_node("broker", [10, 0, 1, 1].into()), Arc::new(Mutex::new(false)));
+        let done = is_done.clone();
+        simulation::start(client, async move {
+            let mut broker = FakeBroker::new(101, &quorum.voters, "10.0.1.1", 9092);
+            broker.join(default_deadline()).await.unwrap();
+            let old = broker.active().unwrap();
+            let (old_term, claims) = claim_of(old, &quorum.voters[&old]).await;
+            assert!(claims);
+            quorum.partition(old, true, true);
+            let outcome = broker.create_topic("orders", default_deadline()).await;
+            assert!(matches!(outcome, RequestOutcome::Unknown(_)), "{outcome:?}");
+            time::sleep(Duration::from_secs(5)).await;
+            let mut claimed_terms = Vec::new();
+            for (id, address) in &quorum.voters {
+                let (term, claims) = claim_of(*id, address).await;
+                claimed_terms.extend(claims.then_some(term));
+            }
+            assert!(matches!(claimed_terms[..], [term] if term > old_term), "{claimed_terms:?} after {old_term}");
+            assert_eq!(resignations.lock().unwrap().last(), Some(&old_term));
+            *done.lock().unwrap() = true;
+        });
+        time::sleep(Duration::from_secs(20)).await;
+        assert!(*is_done.lock().unwrap());
     });
     assert_eq!(outcome.result, Ok(()));
 }

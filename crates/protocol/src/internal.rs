@@ -16,6 +16,7 @@ use bytes::Bytes;
 mod broker_authenticate;
 mod clean_shutdown;
 mod envelope;
+mod leader_term;
 mod log_extent;
 mod producer_snapshot;
 mod registration;
@@ -28,6 +29,7 @@ pub use envelope::{
     denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, open_envelope, require_acls,
     with_envelope_offset, with_envelope_throttle_time,
 };
+pub use leader_term::{leader_term, with_leader_term};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use producer_snapshot::{ProducerSnapshotRequest, ProducerSnapshotResponse};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
