@@ -6,7 +6,9 @@
 use crate::{
     ControlClient, LocalCluster, Supervisor, SupervisorError,
     cluster::{kill_all_in, kill_in},
-    files, wait_until,
+    files,
+    identity::{self, ClusterRole},
+    wait_until,
 };
 use runtime::{task, time};
 use rustix::process::{Pid, Signal, kill_process};
@@ -25,6 +27,8 @@ pub(crate) const CONSOLE_FILE: &str = "console.url";
 pub(crate) const LOG_FILE: &str = "supervisor.log";
 /// How often a detached supervisor checks that its cluster still exists.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a supervisor that exits may hold its lock after it has lost its command line.
+const EXIT_TIME: Duration = Duration::from_millis(500);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The contents of [`ADDRESS_FILE`].
@@ -74,12 +78,34 @@ pub(crate) fn running_supervisor(folder: &Path) -> Option<SupervisorAddress> {
     serde_json::from_reader(file).ok()
 }
 
+/// Returns the process id of the cluster's detached supervisor, if it has one.
+///
+/// # Errors
+/// The supervisor holds its lock, but is not among this system's processes. Neither are the nodes then, which would
+/// look as if they were down.
+fn supervisor_pid(folder: &Path) -> Result<Option<Pid>, SupervisorError> {
+    let find = || {
+        let Some(pid) = running_supervisor(folder).and_then(|running| running.pid) else { return Ok(None) };
+        identity::find(folder, ClusterRole::Supervisor, pid).map(|process| Some(process.pid)).ok_or_else(|| {
+            let path = folder.display();
+            SupervisorError::conflict(format!(
+                "the cluster in {path} is running in another container or on another host: run this command there"
+            ))
+        })
+    };
+    find().or_else(|_| {
+        std::thread::sleep(EXIT_TIME);
+        find()
+    })
+}
+
 /// Returns a client of the cluster's supervisor. If there is none, starts this program as `cluster supervise`, which
 /// must call [`run`].
 ///
 /// # Errors
-/// The supervisor fails to start.
+/// The supervisor fails to start, or runs in another PID namespace.
 pub async fn ensure_running(cluster: &LocalCluster) -> Result<ControlClient, SupervisorError> {
+    supervisor_pid(cluster.folder())?;
     if let Some(address) = cluster.control_address() {
         return Ok(ControlClient::new(address));
     }
@@ -119,8 +145,7 @@ pub async fn run(folder: &Path, console: Option<String>) -> Result<(), Superviso
         let mut pids = Vec::new();
         loop {
             let current = supervisor.cluster();
-            let running = current.ids().into_iter().filter_map(|id| current.pid(id));
-            let running: Vec<u32> = running.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()).collect();
+            let running: Vec<Pid> = current.ids().into_iter().filter_map(|id| current.pid(id)).collect();
             // An error may be a lack of descriptors, or an edit of the file.
             let is_other = |now: LocalCluster| now.cluster_id != cluster.cluster_id;
             match cluster.folder().metadata().map(identity) {
@@ -144,10 +169,9 @@ pub async fn run(folder: &Path, console: Option<String>) -> Result<(), Superviso
 /// Kills the cluster's supervisor if it is a detached one, and waits until it has exited. It has no state to save.
 ///
 /// # Errors
-/// The process cannot be signalled.
+/// The process cannot be signalled, or runs in another PID namespace.
 pub fn stop(cluster: &LocalCluster) -> Result<(), SupervisorError> {
-    let pid = running_supervisor(cluster.folder()).and_then(|running| Pid::from_raw(running.pid?.try_into().ok()?));
-    let Some(pid) = pid else { return Ok(()) };
+    let Some(pid) = supervisor_pid(cluster.folder())? else { return Ok(()) };
     kill_process(pid, Signal::KILL).map_err(|error| SupervisorError::failed(format!("the supervisor: {error}")))?;
     Ok(File::open(cluster.folder().join(ADDRESS_FILE))?.lock_shared()?)
 }

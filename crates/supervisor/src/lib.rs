@@ -15,6 +15,7 @@ mod credentials;
 pub mod detached;
 mod error;
 mod files;
+mod identity;
 mod kafka;
 mod ports;
 pub mod proxy;

@@ -67,8 +67,16 @@ fn config_of(arguments: &[String]) -> Option<PathBuf> {
         let options = ToolOptions::parse(super::server_start::TOOL.options, rest.iter().cloned());
         return options.ok().filter(|options| !options.has("-daemon"))?.positional.first().map(PathBuf::from);
     }
-    let server = rest.iter().position(|argument| argument == "server")?;
-    let mut rest = rest[server + 1..].iter();
+    let mut rest = rest.iter();
+    // A topic or a group can be called `server` too, so only the first word after the global options counts.
+    loop {
+        match rest.next()?.as_str() {
+            "server" => break,
+            "--log" | "--log-format" => _ = rest.next(),
+            option if option.starts_with('-') => {}
+            _ => return None,
+        }
+    }
     while let Some(argument) = rest.next() {
         if argument == "--config" || argument == "-c" {
             return rest.next().map(PathBuf::from);
@@ -113,5 +121,6 @@ mod tests {
         assert_eq!(config("kafka-server-start.sh -daemon a.properties"), None);
         assert!(config("gregor server --container").is_some());
         assert_eq!(config("gregor topic list"), None);
+        assert_eq!(config("gregor topic create server --config retention.ms=1"), None);
     }
 }

@@ -2,14 +2,18 @@
 //! supervisor can both start and signal them.
 
 use super::{LocalCluster, plaintext_options};
-use crate::{ControlClient, NodeState, SupervisorError, files, wait_until};
+use crate::{
+    ControlClient, NodeState, SupervisorError, files,
+    identity::{self, ClusterProcess, ClusterRole},
+    wait_until,
+};
 use client::{ClientError, Connection};
 use futures_util::future::try_join_all;
 use metadata::config::{Properties, PropertyOrigin};
 use node::{Node, NodeConfig};
 use protocol::messages::DescribeClusterRequest;
 use runtime::{disk::Disk, net::Stream, task};
-use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use scenario::FIRST_CONTROLLER;
 use std::{
     collections::BTreeMap,
@@ -19,7 +23,7 @@ use std::{
     process::{Command, Stdio},
     time::Duration,
 };
-use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
+use sysinfo::ProcessesToUpdate;
 
 /// The time that a node has to start accepting connections, and to exit.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,7 +32,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 impl LocalCluster {
     /// Returns the process id of a node, or `None` if it is not running.
     pub fn pid(&self, id: i32) -> Option<Pid> {
-        Some(self.process(id)?.0)
+        Some(self.process(id)?.pid)
     }
 
     /// Returns whether a node's process is stopped by SIGSTOP.
@@ -37,7 +41,11 @@ impl LocalCluster {
     }
 
     pub(crate) fn process_state(&self, id: i32) -> NodeState {
-        self.process(id).map_or(NodeState::Down, |(_, state)| state)
+        match self.process(id) {
+            None => NodeState::Down,
+            Some(process) if process.is_paused => NodeState::Paused,
+            Some(_) => NodeState::Running,
+        }
     }
 
     /// Returns the state of each node. Asks the supervisor about the network faults, if there can be any.
@@ -51,18 +59,9 @@ impl LocalCluster {
         self.nodes.iter().map(|node| (node.id, self.process_state(node.id))).collect()
     }
 
-    fn process(&self, id: i32) -> Option<(Pid, NodeState)> {
-        let number: u32 = files::read_text(&self.node_folder(id).join("pid")).ok()?.trim().parse().ok()?;
-        let (pid, listed) = (Pid::from_raw(number.try_into().ok()?)?, sysinfo::Pid::from_u32(number));
-        let system = load_processes(ProcessesToUpdate::Some(&[listed]));
-        // If the host does not show the process, trust the pid alone.
-        let Some(process) = system.process(listed) else {
-            return test_kill_process(pid).ok().map(|()| (pid, NodeState::Running));
-        };
-        // The pid may have been reused by another process.
-        let is_node = process.cmd().contains(&self.properties_file(id).into_os_string());
-        let state = if process.status() == ProcessStatus::Stop { NodeState::Paused } else { NodeState::Running };
-        is_node.then_some((pid, state))
+    fn process(&self, id: i32) -> Option<ClusterProcess> {
+        let pid = files::read_text(&self.node_folder(id).join("pid")).ok()?.trim().parse().ok()?;
+        identity::find(self.folder(), ClusterRole::Node(id), pid)
     }
 
     /// Starts a node's process, which outlives this one. Returns false if the node is running already.
@@ -288,15 +287,8 @@ impl LocalCluster {
 
 /// Returns whether the process exists and has yet to reach the program that `nohup` runs.
 fn is_launching(pid: sysinfo::Pid) -> bool {
-    let system = load_processes(ProcessesToUpdate::Some(&[pid]));
+    let system = identity::load_processes(ProcessesToUpdate::Some(&[pid]));
     system.process(pid).is_some_and(|process| process.cmd().first().is_none_or(|program| program == "nohup"))
-}
-
-fn load_processes(which: ProcessesToUpdate<'_>) -> System {
-    let mut system = System::new();
-    let details = ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always).without_tasks();
-    system.refresh_processes_specifics(which, false, details);
-    system
 }
 
 /// Kills the nodes of the cluster in `folder` without its files, which may be missing. Returns whether it found any.
@@ -305,20 +297,7 @@ pub(crate) fn kill_all_in(folder: &Path) -> bool {
 }
 
 /// Like [`kill_all_in`], for the nodes whose process id `is_selected`.
-pub(crate) fn kill_in(folder: &Path, is_selected: impl Fn(u32) -> bool) -> bool {
-    let system = load_processes(ProcessesToUpdate::All);
-    let nodes = system.processes().values().filter(|it| is_node_in(folder, it.cmd()) && is_selected(it.pid().as_u32()));
-    nodes.filter(|process| process.kill()).count() > 0
-}
-
-/// An editor, another command or someone's Kafka may have such a file in its command line too.
-pub(super) fn is_node_in(folder: &Path, command: &[OsString]) -> bool {
-    let config = match command {
-        [.., server, option, config] if server == "server" && option == "--config" => config,
-        [.., class, config] if class == "kafka.Kafka" => config,
-        _ => return false,
-    };
-    let inside = Path::new(config).strip_prefix(folder).ok().and_then(Path::to_str);
-    let id = inside.and_then(|path| path.strip_prefix("node-")?.strip_suffix("/server.properties"));
-    id.is_some_and(|id| id.parse::<u32>().is_ok())
+pub(crate) fn kill_in(folder: &Path, is_selected: impl Fn(Pid) -> bool) -> bool {
+    let nodes = identity::find_all(folder).into_iter().filter(|process| process.role != ClusterRole::Supervisor);
+    nodes.filter(|node| is_selected(node.pid) && kill_process(node.pid, Signal::KILL).is_ok()).count() > 0
 }

@@ -1,7 +1,11 @@
 use super::*;
 use crate::Mechanism;
 use runtime::task::block_on_real;
-use std::net::TcpListener;
+use std::{
+    io::{Read, Write},
+    net::TcpListener,
+    process::{Command, Stdio},
+};
 
 fn plan(spec: ClusterSpec) -> ClusterPlan {
     ClusterPlan { spec, ports: PortChoice::Free, security: SecurityFlags::default(), has_proxy: false, kafka: None }
@@ -121,17 +125,25 @@ fn copy_is_refused_while_it_shares_log_directory_with_original() {
 }
 
 #[test]
-fn only_server_with_file_of_node_counts_as_node() {
-    for (command, is_node) in [
-        ("gregor server --config /c/node-1/server.properties", true),
-        ("java kafka.Kafka /c/node-101/server.properties", true),
-        ("java kafka.Kafka /c/config/server.properties", false),
-        ("gregor cluster start --config /c/node-1/server.properties", false),
-        ("gregor server --config /c2/node-1/server.properties", false),
-    ] {
-        let words: Vec<_> = command.split(' ').map(Into::into).collect();
-        assert_eq!(processes::is_node_in(Path::new("/c"), &words), is_node, "{command}");
+fn no_signal_goes_to_other_process_that_has_pid_of_node_or_supervisor() {
+    let (_folder, cluster) = create(&plan(ClusterSpec::default()));
+    let mut editor = Command::new("sh");
+    editor.args(["-c", "echo; read line"]).arg(cluster.properties_file(1));
+    let mut editor = editor.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    editor.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    fs::write(cluster.node_folder(1).join("pid"), editor.id().to_string()).unwrap();
+    assert_eq!([cluster.kill(1), cluster.pause(1), cluster.resume(1)], [false; 3]);
+
+    // A supervisor in another PID namespace holds the lock, and has the same process id there.
+    let mut address = fs::File::create(cluster.folder().join(detached::ADDRESS_FILE)).unwrap();
+    address.lock().unwrap();
+    write!(address, r#"{{"address":"http://localhost:1","pid":{}}}"#, editor.id()).unwrap();
+    let started = block_on_real(detached::ensure_running(&cluster)).map(drop);
+    for error in [started.unwrap_err(), detached::stop(&cluster).unwrap_err()] {
+        assert!(error.message.contains("in another container"), "{error}");
     }
+    editor.stdin.take().unwrap().write_all(b"\n").unwrap();
+    assert!(editor.wait().unwrap().success());
 }
 
 #[test]

@@ -1,0 +1,91 @@
+//! Recognizes the processes of a cluster. Nothing else may get a signal.
+//!
+//! A process id from a file proves nothing: the process may have exited, or the id may be that of another PID namespace,
+//! such as a container that shares the directory. A command line alone proves nothing either, because a host also lists
+//! the processes of its containers, where the same path is another directory.
+
+use rustix::process::Pid;
+use std::{ffi::OsString, fs, path::Path};
+use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
+
+/// What a process is to the cluster in a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClusterRole {
+    /// The node with this id.
+    Node(i32),
+    /// The detached supervisor.
+    Supervisor,
+}
+
+/// A live process of a cluster.
+pub(crate) struct ClusterProcess {
+    pub(crate) pid: Pid,
+    pub(crate) role: ClusterRole,
+    /// Whether SIGSTOP has stopped it.
+    pub(crate) is_paused: bool,
+}
+
+/// Returns the process `pid`, if it has this role in the cluster in `folder`.
+pub(crate) fn find(folder: &Path, role: ClusterRole, pid: u32) -> Option<ClusterProcess> {
+    let pid = sysinfo::Pid::from_u32(pid);
+    let system = load_processes(ProcessesToUpdate::Some(&[pid]));
+    recognize(folder, system.process(pid)?).filter(|process| process.role == role)
+}
+
+/// Returns all processes of the cluster in `folder`. It needs none of the cluster's files.
+pub(crate) fn find_all(folder: &Path) -> Vec<ClusterProcess> {
+    let system = load_processes(ProcessesToUpdate::All);
+    system.processes().values().filter_map(|process| recognize(folder, process)).collect()
+}
+
+pub(crate) fn load_processes(which: ProcessesToUpdate<'_>) -> System {
+    let mut system = System::new();
+    let details = ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always).without_tasks();
+    system.refresh_processes_specifics(which, false, details);
+    system
+}
+
+fn recognize(folder: &Path, process: &Process) -> Option<ClusterProcess> {
+    let role = role_in(folder, process.cmd())?;
+    let pid = Pid::from_raw(process.pid().as_u32().try_into().ok()?)?;
+    // Other systems have no namespaces, and that of another user's process cannot be read.
+    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/pid")).ok();
+    let is_local = namespace(&process.pid().to_string()).is_none_or(|other| Some(other) == namespace("self"));
+    is_local.then_some(ClusterProcess { pid, role, is_paused: process.status() == ProcessStatus::Stop })
+}
+
+/// An editor, another command or someone's Kafka may have a file of the cluster in its command line too.
+fn role_in(folder: &Path, command: &[OsString]) -> Option<ClusterRole> {
+    let config = match command {
+        [.., name, option, dir] if name == "supervise" && option == "--dir" => {
+            return (Path::new(dir) == folder).then_some(ClusterRole::Supervisor);
+        }
+        [.., name, option, config] if name == "server" && option == "--config" => config,
+        [.., class, config] if class == "kafka.Kafka" => config,
+        _ => return None,
+    };
+    let inside = Path::new(config).strip_prefix(folder).ok()?.to_str()?;
+    inside.strip_prefix("node-")?.strip_suffix("/server.properties")?.parse().ok().map(ClusterRole::Node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn process_has_role_only_when_it_runs_node_or_supervisor_of_directory() {
+        for (command, role) in [
+            ("gregor server --config /c/node-1/server.properties", Some(ClusterRole::Node(1))),
+            ("java kafka.Kafka /c/node-101/server.properties", Some(ClusterRole::Node(101))),
+            ("gregor cluster supervise --dir /c", Some(ClusterRole::Supervisor)),
+            ("gregor cluster supervise --dir /c2", None),
+            ("java kafka.Kafka /c/config/server.properties", None),
+            ("gregor cluster start --config /c/node-1/server.properties", None),
+            ("gregor server --config /c2/node-1/server.properties", None),
+            ("vi /c/node-1/server.properties", None),
+        ] {
+            let words: Vec<_> = command.split(' ').map(Into::into).collect();
+            assert_eq!(role_in(Path::new("/c"), &words), role, "{command}");
+        }
+    }
+}
