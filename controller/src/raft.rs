@@ -409,7 +409,7 @@ impl Raft {
     /// Shuts Raft down and flushes the log to disk.
     pub async fn stop(&self) {
         self.voter.stop.request();
-        if self.raft.shutdown().await.is_err() {
+        if self.raft.try_shutdown().await.is_err() {
             tracing::warn!("Raft failed before shutdown");
         }
         if let Err(error) = self.log.flush().await {
@@ -443,7 +443,7 @@ fn config(quorum: &QuorumConfig, options: &QuorumOptions) -> Config {
         replication_lag_threshold: snapshot_entries + retained_entries,
         max_in_snapshot_log_to_keep: retained_entries,
         purge_batch_size: (retained_entries / 2).max(1),
-        backoff: "50ms 100ms 200ms ..400ms".to_owned(),
+        backoff: Some("50ms 100ms 200ms ..400ms".to_owned()),
         enable_pre_vote: Some(true),
         // A restarted leader must win a new election: it has lost its broker sessions, so it needs a new term.
         enable_leader_restore: Some(false),

@@ -6,7 +6,7 @@ use std::{env, error::Error, fs, hash::Hasher};
 
 /// The files and directories that can change a simulated run, from the root of the workspace.
 const INPUTS: &[&str] =
-    &["Cargo.lock", "*/src", "crates/*/src", "crates/*/build.rs", "crates/protocol/messages", "scenarios", "vendor"];
+    &["Cargo.lock", "*/src", "crates/*/src", "crates/*/build.rs", "crates/protocol/messages", "scenarios"];
 
 /// The crates that only run on a real host.
 const NEVER_SIMULATED: &[&str] = &["crates/administration", "crates/cli", "crates/console", "crates/supervisor"];

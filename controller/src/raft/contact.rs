@@ -4,7 +4,7 @@
 use super::{Raft, types::RaftTypes};
 use openraft::{
     errors::RaftError,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    raft::{AppendEntriesRequest, StreamAppendResult},
 };
 use runtime::{
     sync::Lock,
@@ -29,17 +29,17 @@ impl Raft {
     pub(super) async fn append_entries(
         &self,
         request: AppendEntriesRequest<RaftTypes>,
-    ) -> Result<AppendEntriesResponse<RaftTypes>, RaftError<RaftTypes>> {
+    ) -> Result<StreamAppendResult<RaftTypes>, RaftError<RaftTypes>> {
         let committed = request.leader_commit;
         let response = self.raft.append_entries(request).await?;
-        if matches!(response, AppendEntriesResponse::Success) {
+        if response.is_ok() {
             let is_caught_up = committed.is_some() && self.log.progress().last >= committed;
             let mut contact = self.contact.0.lock();
             if is_caught_up || contact.is_some() {
                 *contact = Some(time::now());
             }
         }
-        Ok(response)
+        Ok(response.map_err(Into::into))
     }
 
     /// Returns whether this controller leads, or has recently heard from a leader. A follower must also have caught up

@@ -39,7 +39,7 @@ enum NextChange {
 #[derive(Clone)]
 pub struct LeadershipWatch {
     server: watch::Receiver<RaftServerMetrics<RaftTypes>>,
-    /// These change with every heartbeat, so only a leader without a majority waits for them.
+    /// These change with every acknowledgement, so only a leader without a majority waits for them.
     metrics: watch::Receiver<RaftMetrics<RaftTypes>>,
     quorum_timeout: Duration,
     seen: Leadership,

@@ -32,20 +32,24 @@ struct MembershipChecks {
 }
 
 impl Raft {
-    /// Keeps Raft's elections and timer in step with the members.
+    /// Keeps Raft's elections and heartbeats in step with the members.
     ///
     /// A controller that has the node id of an earlier voter finds that id among the voters while it replays the log, and
-    /// must not campaign for it. The timer fires five times per heartbeat interval, and a leader without followers has
-    /// no use for it.
+    /// must not campaign for it. A leader without followers has no use for the heartbeat timer.
     pub(super) async fn follow_members(&self) -> Result<(), BackgroundError> {
         let (mut server, mut participation) = (self.raft.server_metrics(), self.voter.participation.subscribe());
+        let mut applied = None;
         loop {
             let is_elected = server.borrow_and_update().state.is_leader();
             let is_voting = *participation.borrow_and_update() == Participation::Voting;
             let (members, key) = (self.members(), self.quorum.key());
             let is_member = members.get(key).is_some() || self.voter.committed_members().get(key).is_some();
-            self.raft.runtime_config().elect(is_voting && is_member);
-            self.raft.runtime_config().tick(!is_elected || members.nodes.len() > 1);
+            let (elects, ticks) = (is_voting && is_member, !is_elected || members.nodes.len() > 1);
+            // Each call wakes Raft, and a follower gets here after every heartbeat.
+            if applied.replace((elects, ticks)) != Some((elects, ticks)) {
+                self.raft.runtime_config().elect(elects);
+                self.raft.runtime_config().tick(ticks);
+            }
             runtime::select! {
                 changed = server.changed() => if changed.is_err() { return Ok(()) },
                 _ = participation.changed() => {}

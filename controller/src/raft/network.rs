@@ -21,8 +21,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use protocol::{
@@ -377,7 +377,7 @@ impl RaftNetworkV2<RaftTypes> for Peer {
         &mut self,
         request: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
+    ) -> Result<AppendResult<RaftTypes>, RPCError<RaftTypes>> {
         // The peer acknowledges entries after its fsync, which may take longer than the heartbeat interval.
         let timeout = if request.entries.is_empty() {
             option.hard_ttl()
@@ -387,7 +387,8 @@ impl RaftNetworkV2<RaftTypes> for Peer {
         let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
         let call = self.call_encoded(RaftMessageType::AppendEntries, codec::encode(&request).into(), timeout);
         let response = link.voter.unless_stopped(call).await;
-        Ok(response.unwrap_or(Err(CallError::Stopped))?)
+        let response: StreamAppendResult<RaftTypes> = response.unwrap_or(Err(CallError::Stopped))?;
+        Ok(response.map_err(Into::into))
     }
 
     async fn vote(

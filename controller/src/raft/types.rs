@@ -144,8 +144,7 @@ mod tests {
     use openraft::{
         EntryPayload,
         raft::{
-            AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, VoteRequest,
-            VoteResponse,
+            AppendEntriesRequest, SnapshotResponse, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
         },
     };
     use serde::de::DeserializeOwned;
@@ -183,10 +182,9 @@ mod tests {
         };
         round_trip(request);
         for response in [
-            AppendEntriesResponse::<RaftTypes>::Success,
-            AppendEntriesResponse::PartialSuccess(Some(log_id(1, 2))),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(vote),
+            Ok(Some(log_id(1, 2))),
+            Err(StreamAppendError::<RaftTypes>::Conflict(log_id(1, 2))),
+            Err(StreamAppendError::HigherVote(vote)),
         ] {
             round_trip(response);
         }

@@ -12,10 +12,6 @@ use openraft_rt::{AsyncRuntime, OptionalSend, OptionalSync, RecvError, WatchRece
 use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot};
 use std::{future::Future, io, time::Duration};
 
-/// The longest time that openraft lets an RPC take beyond its own timeout for it. openraft would drop a vote request
-/// after the minimum election timeout, which the voter's fsync alone may exceed, so the transport decides instead.
-pub const RPC_GRACE: Duration = Duration::from_secs(20);
-
 /// The runtime that openraft is instantiated with.
 #[derive(Debug)]
 pub struct RaftRuntime;
@@ -27,6 +23,14 @@ pub struct Watch;
 impl openraft_rt::Instant for time::Instant {
     fn now() -> Self {
         time::now()
+    }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.as_nanos().checked_add(duration.as_nanos().try_into().ok()?).map(Self::from_nanos)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.as_nanos().checked_sub(duration.as_nanos().try_into().ok()?).map(Self::from_nanos)
     }
 }
 
@@ -61,7 +65,7 @@ impl AsyncRuntime for RaftRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> time::Timeout<F> {
-        time::timeout(duration.saturating_add(RPC_GRACE), future)
+        time::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: time::Instant, future: F) -> time::Timeout<F> {
