@@ -1,7 +1,7 @@
 //! Pure. Chooses among the controllers that claim to lead the quorum.
 //!
-//! A deposed leader keeps its claim until it notices that it has lost its majority, and may be the first to respond. The
-//! highest term therefore wins. A claim of an older term than the broker has seen is still used if no better one
+//! A deposed leader keeps its claim until it notices that it has lost its majority, and may be the first to respond.
+//! The highest term therefore wins. A claim of an older term than the broker has seen is still used if no better one
 //! arrives, because a quorum that was restored from a backup repeats terms.
 
 /// The claims of one round of queries. `T` is the connection to a claimant.

@@ -63,8 +63,8 @@ impl QuorumOptions {
         }
     }
 
-    /// Returns how long contact between a leader and a follower counts. Heartbeats are spaced by the election timeout, so
-    /// a shorter fetch timeout could expire between two of them.
+    /// Returns how long contact between a leader and a follower counts. Heartbeats are spaced by the election timeout,
+    /// so a shorter fetch timeout could expire between two of them.
     pub(super) fn contact_timeout(&self) -> Duration {
         self.fetch_timeout.max(self.election_timeout_max)
     }

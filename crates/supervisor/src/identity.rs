@@ -1,8 +1,8 @@
 //! Recognizes the processes of a cluster. Nothing else may get a signal.
 //!
-//! A process id from a file proves nothing: the process may have exited, or the id may be that of another PID namespace,
-//! such as a container that shares the directory. A command line alone proves nothing either, because a host also lists
-//! the processes of its containers, where the same path is another directory.
+//! A process id from a file proves nothing: the process may have exited, or the id may be that of another PID
+//! namespace, such as a container that shares the directory. A command line alone proves nothing either, because a host
+//! also lists the processes of its containers, where the same path is another directory.
 
 use rustix::process::Pid;
 use std::{ffi::OsString, fs, path::Path};
