@@ -32,22 +32,26 @@ struct MembershipChecks {
 }
 
 impl Raft {
-    /// Keeps Raft's elections and timer in step with the members.
+    /// Keeps Raft's elections and heartbeats in step with the members.
     ///
     /// A controller that has the node id of an earlier voter finds that id among the voters while it replays the log, and
-    /// must not campaign for it. The timer fires five times per heartbeat interval, and a leader without followers has
-    /// no use for it.
+    /// must not campaign for it. A leader without followers has no use for the heartbeat timer.
     pub(super) async fn follow_members(&self) -> Result<(), BackgroundError> {
-        let (mut leadership, mut participation) = (self.leadership(), self.voter.participation.subscribe());
+        let (mut server, mut participation) = (self.raft.server_metrics(), self.voter.participation.subscribe());
+        let mut applied = None;
         loop {
-            let is_leader = leadership.current().is_leader;
+            let is_elected = server.borrow_and_update().state.is_leader();
             let is_voting = *participation.borrow_and_update() == Participation::Voting;
             let (members, key) = (self.members(), self.quorum.key());
             let is_member = members.get(key).is_some() || self.voter.committed_members().get(key).is_some();
-            self.raft.runtime_config().elect(is_voting && is_member);
-            self.raft.runtime_config().tick(!is_leader || members.nodes.len() > 1);
+            let (elects, ticks) = (is_voting && is_member, !is_elected || members.nodes.len() > 1);
+            // Each call wakes Raft, and a follower gets here after every heartbeat.
+            if applied.replace((elects, ticks)) != Some((elects, ticks)) {
+                self.raft.runtime_config().elect(elects);
+                self.raft.runtime_config().tick(ticks);
+            }
             runtime::select! {
-                is_running = leadership.changed() => if !is_running { return Ok(()) },
+                changed = server.changed() => if changed.is_err() { return Ok(()) },
                 _ = participation.changed() => {}
             }
         }
@@ -55,8 +59,8 @@ impl Raft {
 
     /// Waits until this controller is one of the voters.
     pub(super) async fn wait_until_voter(&self) {
-        let mut leadership = self.leadership();
-        while !self.members().has_voter(self.quorum.key()) && leadership.changed().await {}
+        let mut server = self.raft.server_metrics();
+        while !self.members().has_voter(self.quorum.key()) && server.changed().await.is_ok() {}
     }
 
     /// Does the periodic work of a dynamic quorum. A static one has none until `kraft.version` is upgraded.
