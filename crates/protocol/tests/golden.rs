@@ -1,9 +1,10 @@
 //! Golden tests for the wire format. Each frame must pass the guard, decode, and re-encode to the same bytes. The
 //! frames were captured from unmodified clients and Apache Kafka 4.3.1, or written by Kafka's Java classes
 //! (`kafka-java`, one per version). Those in `by-hand` follow Kafka's message definitions, for versions that no
-//! captured client sent. For a version without a file, `golden/generated.rs` writes the frames from those definitions.
+//! captured client sent. For any other version, `golden/generated.rs` writes the frames from those definitions.
 //!
-//! Each file, `golden/SOURCE/KEY-vVERSION-N.req.bin` or `.resp.bin`, holds one frame without its length prefix.
+//! `golden/frames/SOURCE.hex` has a line for each frame: its name, `KEY-vVERSION-N.req` or `.resp`, a space, and the
+//! frame without its length prefix, in hexadecimal.
 #![allow(clippy::disallowed_methods, reason = "reads fixture files outside the simulator")]
 
 extern crate gregor_protocol as protocol;

@@ -1,6 +1,5 @@
 import java.nio.ByteBuffer;
-import java.nio.file.Files;
-import java.nio.file.Path;
+import java.util.HexFormat;
 import java.util.Map;
 import java.util.NavigableMap;
 import java.util.TreeMap;
@@ -18,25 +17,24 @@ import org.apache.kafka.common.protocol.types.Type;
 import org.apache.kafka.common.requests.RequestHeader;
 
 /**
- * Generates the golden files in crates/protocol/tests/golden/kafka-java from Kafka's schemas. Each API version gets a request
- * and a response in two variants: 1 sets every field, and 2 is minimal.
+ * Prints golden frames from Kafka's schemas, as lines of crates/protocol/tests/golden/frames/kafka-java.hex. Each API version
+ * gets a request and a response in two variants: 1 sets every field, and 2 is minimal.
  *
- * <p>Usage: GoldenFrames FOLDER KEY:FIRST:LAST.., for example `GoldenFrames crates/protocol/tests/golden/kafka-java 11:0:9`.
+ * <p>Usage: GoldenFrames KEY:FIRST:LAST.., for example `GoldenFrames 11:0:9 >> kafka-java.hex`.
  */
 public final class GoldenFrames {
   private static final int FULL = 1;
   private static int count = 0;
 
   public static void main(String[] arguments) throws Exception {
-    Path folder = Path.of(arguments[0]);
-    for (int i = 1; i < arguments.length; i++) {
-      String[] parts = arguments[i].split(":");
+    for (String argument : arguments) {
+      String[] parts = argument.split(":");
       short key = Short.parseShort(parts[0]);
       for (short version = Short.parseShort(parts[1]); version <= Short.parseShort(parts[2]); version++) {
         for (int variant = FULL; variant <= 2; variant++) {
           String name = key + "-v" + version + "-" + variant;
-          Files.write(folder.resolve(name + ".req.bin"), request(key, version, variant));
-          Files.write(folder.resolve(name + ".resp.bin"), response(key, version, variant));
+          System.out.println(name + ".req " + HexFormat.of().formatHex(request(key, version, variant)));
+          System.out.println(name + ".resp " + HexFormat.of().formatHex(response(key, version, variant)));
         }
       }
     }

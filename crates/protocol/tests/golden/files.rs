@@ -1,5 +1,4 @@
-//! Loads the golden files from the subdirectories of `crates/protocol/tests/golden`, and generates the frames that have no
-//! file.
+//! Loads the golden frames from `crates/protocol/tests/golden/frames`, and generates those that no file there has.
 
 #[path = "generated.rs"]
 mod generated;
@@ -16,7 +15,7 @@ pub enum Direction {
     Response,
 }
 
-/// One captured frame, with the API key, version and direction from its file name.
+/// One captured frame, with the API key, version and direction from its name.
 #[derive(Clone, Debug)]
 pub struct GoldenFrame {
     pub path: String,
@@ -39,19 +38,14 @@ impl GoldenFrame {
 
 /// Returns all golden frames, sorted by path. Each supported version of Kafka's APIs has a request and a response.
 pub fn all() -> Vec<GoldenFrame> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/tests/golden");
+    // Every crate that includes this file is two levels below the root of the repository.
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/tests/golden/frames");
     let mut found = Vec::new();
-    for folder in fs::read_dir(&root).expect("the golden directory is readable") {
-        let folder = folder.expect("the directory entry is readable").path();
-        if !folder.is_dir() {
-            continue;
-        }
-        let source = folder.file_name().expect("the directory has a name").to_string_lossy().into_owned();
-        for file in fs::read_dir(&folder).expect("the directory is readable") {
-            let file = file.expect("the directory entry is readable").path();
-            let name = file.file_name().expect("the file has a name").to_string_lossy().into_owned();
-            found.push(golden(&source, &name, fs::read(&file).expect("the file is readable")));
-        }
+    for file in fs::read_dir(folder).expect("the golden directory is readable") {
+        let file = file.expect("the directory entry is readable").path();
+        let source = file.file_stem().expect("the file has a name").to_string_lossy();
+        let text = fs::read_to_string(&file).expect("the file is readable");
+        found.extend(text.lines().map(|line| golden(&source, line)));
     }
     for api in API_TABLE.iter().filter(|api| api.key.0 < 20_000) {
         for version in api.min..=api.max {
@@ -66,19 +60,22 @@ pub fn all() -> Vec<GoldenFrame> {
         }
     }
     found.sort_by(|one, other| one.path.cmp(&other.path));
+    found.windows(2).for_each(|pair| assert_ne!(pair[0].path, pair[1].path, "two frames have one name"));
     found
 }
 
-fn golden(source: &str, name: &str, bytes: Vec<u8>) -> GoldenFrame {
+fn golden(source: &str, line: &str) -> GoldenFrame {
+    let (name, hex) = line.split_once(' ').unwrap_or((line, ""));
     let parts: Vec<&str> = name.split(['-', '.']).collect();
-    let [key, version, _, direction, "bin"] = parts[..] else {
-        panic!("{source}/{name} does not match KEY-vVERSION-N.DIRECTION.bin")
+    let [key, version, _, direction @ ("req" | "resp")] = parts[..] else {
+        panic!("{source}/{name} does not match KEY-vVERSION-N.DIRECTION")
     };
+    let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("the frame is in hexadecimal");
     GoldenFrame {
         path: format!("{source}/{name}"),
         key: key.parse().expect("the API key is a number"),
         version: version.trim_start_matches('v').parse().expect("the version is a number"),
         direction: if direction == "req" { Direction::Request } else { Direction::Response },
-        bytes: bytes.into(),
+        bytes: (0..hex.len()).step_by(2).map(byte).collect(),
     }
 }
