@@ -3,13 +3,11 @@
 
 mod disk;
 mod exchange;
-mod fields;
 pub mod observed;
 mod tenant;
 
 pub use disk::DiskChange;
 pub use exchange::{Entry, Exchange};
-pub use fields::Fields;
 pub use history::event::{
     BadBatch, ClientEvent, CommitValue, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName,
     RawReply, RawRequest, RecordKey, RecordTag, TransactionAction, TransactionEvent, TransactionName,

@@ -67,7 +67,7 @@ pub use health::{AFTERMATH_MAX, Health, NEVER, SECOND};
 pub use locations::{LogLocations, RoutedEvent};
 pub use reads::GroupReads;
 pub use sent::{SentRecord, SentRecords};
-pub use sessions::{ClientSessions, GroupSessions, MemberSession, MessageCount};
+pub use sessions::{ClientSessions, GroupSessions, MemberSession, MessageCount, assignment_in};
 pub use transactions::{PartitionTransaction, PartitionTransactions, Visibility};
 
 /// The state of one replica, reconstructed from its events.

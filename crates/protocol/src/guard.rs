@@ -4,6 +4,8 @@
 //! every declared element is present, that strings are UTF-8, that tagged fields match their declared lengths, and that
 //! arrays are within the limits. Decoding then allocates memory only in proportion to the bytes received. The check
 //! itself does not allocate. It also counts what [`crate::cost`] needs.
+//!
+//! This is the only code that reads a message by its schema. Other readers, such as [`crate::tree`], are its visitors.
 
 pub mod schema;
 
@@ -114,6 +116,33 @@ pub enum GuardError {
     },
 }
 
+/// Receives the values of a message in wire order, each after its parts. The guard alone uses `()`, whose empty methods
+/// cost nothing.
+pub(crate) trait Visitor {
+    fn null(&mut self) {}
+    /// A number, a UUID, a string or a byte array, without its length.
+    fn primitive(&mut self, _field: &'static str, _kind: &FieldType, _bytes: &[u8]) {}
+    /// The last `count` values are the elements of an array.
+    fn end_array(&mut self, _count: usize) {}
+    fn begin_struct(&mut self, _fields: &'static [Field]) {}
+    /// The last value is that of this field.
+    fn end_field(&mut self, _field: &'static Field) {}
+    fn unknown_tag(&mut self, _tag: u32, _bytes: &[u8]) {}
+    fn end_struct(&mut self) {}
+}
+
+impl Visitor for () {}
+
+struct ErrorCodeVisitor<'a>(&'a mut dyn FnMut(i16));
+
+impl Visitor for ErrorCodeVisitor<'_> {
+    fn primitive(&mut self, field: &'static str, kind: &FieldType, bytes: &[u8]) {
+        if let (FieldType::Int16, "error_code" | "partition_error_code") = (kind, field) {
+            self.0(i16::from_be_bytes([bytes[0], bytes[1]]));
+        }
+    }
+}
+
 /// Validates the message at the start of `bytes` and returns its size in bytes.
 ///
 /// # Errors
@@ -130,12 +159,23 @@ pub(crate) fn measure(
     bytes: &[u8],
     limits: &MessageLimits,
 ) -> Result<MessageUsage, GuardError> {
-    let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits);
-    validator.fields(schema.fields)?;
-    Ok(MessageUsage { size_bytes: bytes.len() - validator.rest.len(), ..validator.usage })
+    visit(schema, version, bytes, limits, ()).map(|(usage, ())| usage)
 }
 
-/// Calls `visit` with each error code in a response, at any level of nesting, including `NONE`.
+/// Like [`measure`], and passes the message to `visitor`.
+pub(crate) fn visit<V: Visitor>(
+    schema: &Schema,
+    version: i16,
+    bytes: &[u8],
+    limits: &MessageLimits,
+    visitor: V,
+) -> Result<(MessageUsage, V), GuardError> {
+    let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits, visitor);
+    validator.fields(schema.fields)?;
+    Ok((MessageUsage { size_bytes: bytes.len() - validator.rest.len(), ..validator.usage }, validator.visitor))
+}
+
+/// Calls `on_code` with each error code in a response, at any level of nesting, including `NONE`.
 ///
 /// # Errors
 /// A violation of the schema.
@@ -143,11 +183,9 @@ pub fn visit_error_codes(
     schema: &Schema,
     version: i16,
     bytes: &[u8],
-    visit: &mut dyn FnMut(i16),
+    on_code: &mut dyn FnMut(i16),
 ) -> Result<(), GuardError> {
-    let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, &MessageLimits::RESPONSE);
-    validator.visit_error_code = Some(visit);
-    validator.fields(schema.fields)
+    visit(schema, version, bytes, &MessageLimits::RESPONSE, ErrorCodeVisitor(on_code)).map(|_| ())
 }
 
 /// Returns a copy of a message in which U+FFFD replaces invalid UTF-8 in strings, as Java does when it decodes them.
@@ -161,7 +199,7 @@ pub fn replace_invalid_utf8(
     bytes: &[u8],
     limits: &MessageLimits,
 ) -> Result<Vec<u8>, GuardError> {
-    let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits);
+    let mut validator = Validator::new(bytes, version, version >= schema.flexible_since, limits, ());
     validator.rewrite = Some(Rewrite { copied: Vec::new(), uncopied: bytes });
     validator.fields(schema.fields)?;
     validator.usage.require_utf8()?;
@@ -175,13 +213,13 @@ pub fn replace_invalid_utf8(
 /// # Errors
 /// The same as [`check`].
 pub fn skip_tagged_fields(bytes: &mut &[u8], limits: &MessageLimits) -> Result<(), GuardError> {
-    let mut validator = Validator::new(bytes, 0, true, limits);
+    let mut validator = Validator::new(bytes, 0, true, limits, ());
     validator.tagged_fields(&[])?;
     *bytes = validator.rest;
     Ok(())
 }
 
-struct Validator<'a> {
+struct Validator<'a, V> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
@@ -191,7 +229,7 @@ struct Validator<'a> {
     limits: MessageLimits,
     /// The state of UTF-8 replacement. If `None`, invalid UTF-8 is only noted in `usage`.
     rewrite: Option<Rewrite<'a>>,
-    visit_error_code: Option<&'a mut dyn FnMut(i16)>,
+    visitor: V,
 }
 
 struct Rewrite<'a> {
@@ -205,8 +243,8 @@ impl Rewrite<'_> {
     }
 }
 
-impl<'a> Validator<'a> {
-    fn new(bytes: &'a [u8], version: i16, flexible: bool, limits: &MessageLimits) -> Self {
+impl<'a, V: Visitor> Validator<'a, V> {
+    fn new(bytes: &'a [u8], version: i16, flexible: bool, limits: &MessageLimits, visitor: V) -> Self {
         Self {
             rest: bytes,
             version,
@@ -215,7 +253,7 @@ impl<'a> Validator<'a> {
             struct_string_bytes: 0,
             limits: *limits,
             rewrite: None,
-            visit_error_code: None,
+            visitor,
         }
     }
 
@@ -226,6 +264,7 @@ impl<'a> Validator<'a> {
             return Err(GuardError::BadLength { field });
         }
         let text = self.take(length, field)?;
+        self.visitor.primitive(field, &FieldType::String, text);
         let is_utf8 = std::str::from_utf8(text).is_ok();
         let decoded_bytes = if is_utf8 { length } else { length * char::REPLACEMENT_CHARACTER.len_utf8() };
         self.usage.copied_bytes += decoded_bytes;
@@ -256,8 +295,9 @@ impl<'a> Validator<'a> {
         Ok(taken)
     }
 
-    fn fields(&mut self, fields: &[Field]) -> Result<(), GuardError> {
+    fn fields(&mut self, fields: &'static [Field]) -> Result<(), GuardError> {
         let (enclosing, elements_before) = (std::mem::take(&mut self.struct_string_bytes), self.usage.elements);
+        self.visitor.begin_struct(fields);
         for field in fields {
             if field.tag.is_none() && field.is_in(self.version) {
                 self.field(field)?;
@@ -266,22 +306,24 @@ impl<'a> Validator<'a> {
         if self.flexible {
             self.tagged_fields(fields)?;
         }
+        self.visitor.end_struct();
         let own = std::mem::replace(&mut self.struct_string_bytes, enclosing);
         let repeated = own.saturating_mul(self.usage.elements - elements_before);
         self.usage.repeated_bytes = self.usage.repeated_bytes.saturating_add(repeated);
         Ok(())
     }
 
-    fn field(&mut self, field: &Field) -> Result<(), GuardError> {
+    fn field(&mut self, field: &'static Field) -> Result<(), GuardError> {
         let copied_before = self.usage.copied_bytes;
         self.value(&field.kind, field.name, self.version >= field.nullable_since)?;
+        self.visitor.end_field(field);
         if field.holds_records {
             self.usage.copied_bytes = copied_before;
         }
         Ok(())
     }
 
-    fn tagged_fields(&mut self, fields: &[Field]) -> Result<(), GuardError> {
+    fn tagged_fields(&mut self, fields: &'static [Field]) -> Result<(), GuardError> {
         let count = self.unsigned("the tagged fields")?;
         if count > self.limits.tagged_fields_max {
             return Err(GuardError::TooManyTags { count });
@@ -295,14 +337,17 @@ impl<'a> Validator<'a> {
                 |field: &&Field| field.is_in(self.version) && field.tag.is_some_and(|known| known as usize == tag);
             match fields.iter().find(known) {
                 Some(field) => self.tagged(field, bytes)?,
-                None => self.usage.copied_bytes += length,
+                None => {
+                    self.usage.copied_bytes += length;
+                    self.visitor.unknown_tag(tag as u32, bytes);
+                }
             }
         }
         Ok(())
     }
 
     /// Validates a known tagged field, whose value must fill `bytes` exactly.
-    fn tagged(&mut self, field: &Field, bytes: &'a [u8]) -> Result<(), GuardError> {
+    fn tagged(&mut self, field: &'static Field, bytes: &'a [u8]) -> Result<(), GuardError> {
         let after = std::mem::replace(&mut self.rest, bytes);
         let rewrite = self.rewrite.take();
         let result = self.field(field);
@@ -316,39 +361,39 @@ impl<'a> Validator<'a> {
 
     fn value(&mut self, kind: &FieldType, field: &'static str, nullable: bool) -> Result<(), GuardError> {
         match kind {
-            FieldType::Bool | FieldType::Int8 => self.take(1, field).map(|_| ()),
-            FieldType::Int16 | FieldType::Uint16 => {
-                let bytes = self.take(2, field)?;
-                if let (Some(visit), "error_code" | "partition_error_code") = (&mut self.visit_error_code, field) {
-                    visit(i16::from_be_bytes([bytes[0], bytes[1]]));
-                }
-                Ok(())
-            }
-            FieldType::Int32 => self.take(4, field).map(|_| ()),
-            FieldType::Int64 | FieldType::Float64 => self.take(8, field).map(|_| ()),
-            FieldType::Uuid => self.take(16, field).map(|_| ()),
+            FieldType::Bool | FieldType::Int8 => self.primitive(1, kind, field),
+            FieldType::Int16 | FieldType::Uint16 => self.primitive(2, kind, field),
+            FieldType::Int32 => self.primitive(4, kind, field),
+            FieldType::Int64 | FieldType::Float64 => self.primitive(8, kind, field),
+            FieldType::Uuid => self.primitive(16, kind, field),
             FieldType::String => self.string(field, nullable),
             FieldType::Bytes => {
                 let Some(length) = self.length(4, field, nullable)? else { return Ok(()) };
                 self.usage.copied_bytes += length;
-                self.take(length, field).map(|_| ())
+                self.primitive(length, kind, field)
             }
             FieldType::Array(element) => {
                 let Some(count) = self.count(field, nullable)? else { return Ok(()) };
                 let own = self.struct_string_bytes;
                 (0..count).try_for_each(|_| self.value(element, field, false))?;
                 self.struct_string_bytes = own;
+                self.visitor.end_array(count);
                 Ok(())
             }
             FieldType::Structs(fields) => {
                 let Some(count) = self.count(field, nullable)? else { return Ok(()) };
-                (0..count).try_for_each(|_| self.fields(fields))
+                (0..count).try_for_each(|_| self.fields(fields))?;
+                self.visitor.end_array(count);
+                Ok(())
             }
             FieldType::Struct(fields) => {
                 if nullable {
                     match self.take(1, field)?[0] as i8 {
                         1 => {}
-                        -1 => return Ok(()),
+                        -1 => {
+                            self.visitor.null();
+                            return Ok(());
+                        }
                         _ => return Err(GuardError::BadLength { field }),
                     }
                 }
@@ -357,8 +402,12 @@ impl<'a> Validator<'a> {
         }
     }
 
+    fn primitive(&mut self, size: usize, kind: &FieldType, field: &'static str) -> Result<(), GuardError> {
+        self.take(size, field).map(|bytes| self.visitor.primitive(field, kind, bytes))
+    }
+
     /// Reads a length or an element count: a varint in flexible versions, otherwise `width` bytes (2 or 4). Returns
-    /// `None` for null.
+    /// `None` for null, which it passes to the visitor.
     fn length(&mut self, width: usize, field: &'static str, nullable: bool) -> Result<Option<usize>, GuardError> {
         let length = if self.flexible {
             // A compact length is the actual length plus one; zero means null.
@@ -377,6 +426,10 @@ impl<'a> Validator<'a> {
         };
         match length {
             None if !nullable => Err(GuardError::Null { field }),
+            None => {
+                self.visitor.null();
+                Ok(None)
+            }
             Some(length) if length > self.rest.len() => Err(GuardError::Truncated { field }),
             length => Ok(length),
         }

@@ -17,7 +17,7 @@ mod files;
 use bytes::{Bytes, BytesMut};
 use dispatch::{reencode_request, reencode_response};
 use files::{Direction, GoldenFrame, all};
-use protocol::api::{API_TABLE, API_VERSIONS, Plane};
+use protocol::api::{self, API_TABLE, API_VERSIONS, ApiKey, Plane};
 use protocol::error_code::ErrorCode;
 use protocol::fetch_response::{
     EpochEndOffset, FetchResponseData, FetchResponseEncoder, FetchedPartition, FetchedTopic, NodeEndpoint,
@@ -28,6 +28,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::record_batch::{ProduceLimits, TimestampRule, batches, check_crc, records, validate_produced};
+use protocol::tree::Format;
 
 fn frames(direction: Direction) -> impl Iterator<Item = GoldenFrame> {
     all().into_iter().filter(move |golden| golden.direction == direction)
@@ -67,6 +68,23 @@ fn golden_responses_round_trip_byte_for_byte() {
         seen += 1;
     }
     assert!(seen > 150, "{seen}");
+}
+
+#[test]
+fn golden_frames_round_trip_through_tree() {
+    for golden in all().into_iter().filter(|golden| !golden.is_unsupported_api_versions()) {
+        let encoded = if golden.direction == Direction::Request {
+            let head = parse_request_head(golden.bytes.clone(), golden.plane()).expect(&golden.path);
+            let (format, header) = (Format::of_request(&head), &golden.bytes[..golden.bytes.len() - head.body.len()]);
+            let request = format.decode(&head.body, &head.api.limits).expect(&golden.path);
+            format.encode(header, &request).slice(frame::LENGTH_BYTES..)
+        } else {
+            let format = Format::response(api::find(ApiKey(golden.key)).unwrap(), golden.version);
+            let response = format.decode_response(&golden.bytes).expect(&golden.path);
+            format.encode_response(frame::response_correlation_id(&golden.bytes).unwrap(), &response)
+        };
+        assert_eq!(encoded, golden.bytes, "{}", golden.path);
+    }
 }
 
 #[test]

@@ -1,22 +1,23 @@
 //! Pure. Replaces the brokers' addresses in a response, so that a client reaches each of them through the proxy.
 
-use crate::message::{Format, Struct, Value};
 use bytes::Bytes;
-use protocol::{api, frame::RequestHead};
+use protocol::{
+    api,
+    frame::RequestHead,
+    tree::{Format, Struct, Value},
+};
 
 const BROKER_ID: &[&str] = &["node_id", "broker_id"];
 
 /// Returns a response's frame in which each broker has the `host` and the port that `port_of` gives for its id.
 pub fn with_addresses(head: &RequestHead, frame: Bytes, host: &str, port_of: &dyn Fn(i32) -> Option<u16>) -> Bytes {
+    // Produce and Fetch name a new leader in a tagged field (KIP-951).
     let may_have_addresses = [api::METADATA, api::FIND_COORDINATOR, api::DESCRIBE_CLUSTER, api::PRODUCE, api::FETCH];
     let format = Format::of_response(head);
-    let response = may_have_addresses.contains(&head.api_key).then(|| format.decode_response(head, &frame));
+    let response = may_have_addresses.contains(&head.api_key).then(|| format.decode_response(&frame));
     let Some(mut response) = response.flatten() else { return frame };
-    let replace = |value: &mut Value| replace(value, host, port_of);
-    let mut is_changed = replace_in(&mut response, host, port_of);
-    // Produce and Fetch name a new leader in a tagged field (KIP-951).
-    is_changed |= format.edit_tagged(&mut response, &replace).unwrap_or(false);
-    if is_changed { format.encode_response(head, &response) } else { frame }
+    let is_changed = replace_in(&mut response, host, port_of);
+    if is_changed { format.encode_response(head.correlation_id, &response) } else { frame }
 }
 
 fn replace(value: &mut Value, host: &str, port_of: &dyn Fn(i32) -> Option<u16>) -> bool {

@@ -7,7 +7,6 @@
 //! do not name their partitions.
 
 use crate::{
-    message::{Format, Struct, Value},
     rejection::{self, Rejection, Selection},
     subjects::{Subjects, TopicNames},
 };
@@ -15,6 +14,7 @@ use bytes::{Bytes, BytesMut};
 use protocol::{
     api::{self, Plane},
     frame::{FrameReader, RequestHead, parse_request_head},
+    tree::{Format, Struct, Value},
 };
 use runtime::{
     net::{ReadHalf, Stream, WriteHalf},
@@ -277,7 +277,7 @@ impl<I: Interceptor> ClientConnection<'_, I> {
     /// Decodes a request, and passes it to the interceptor. The broker is left to reject a malformed one.
     async fn read(&self, head: Option<RequestHead>) -> Option<(Exchange<I::Note>, Struct)> {
         let head = head.filter(|head| !head.is_unsupported_api_versions())?;
-        let request = Format::of_request(&head).decode(head.body.clone(), head.api.limits)?;
+        let request = Format::of_request(&head).decode(&head.body, &head.api.limits)?;
         let subjects = Subjects::of(&request, &self.0.topic_names().lock());
         let may_create_topics = head.api_key == api::METADATA && !subjects.topics.is_empty();
         let only_reads = rejection::only_reads(head.api) && !may_create_topics;
@@ -313,7 +313,8 @@ impl<I: Interceptor> ClientConnection<'_, I> {
         let (exchange, frame) = match next {
             Pending::Opaque => (None, node.next().await?),
             Pending::Own(exchange, response) => {
-                let frame = Format::of_response(&exchange.head).encode_response(&exchange.head, &response);
+                let frame =
+                    Format::of_response(&exchange.head).encode_response(exchange.head.correlation_id, &response);
                 (Some(exchange), frame)
             }
             Pending::Response(exchange, error) => {
@@ -340,7 +341,7 @@ impl<I: Interceptor> ClientConnection<'_, I> {
         node: &mut Frames,
     ) -> Option<Bytes> {
         let (head, format, names) = (&exchange.head, Format::of_response(&exchange.head), self.0.topic_names());
-        let decode = || format.decode_response(head, &frame);
+        let decode = || format.decode_response(&frame);
         if let Some(metadata) = (head.api_key == api::METADATA).then(decode).flatten() {
             names.lock().learn(&metadata);
         }
@@ -348,13 +349,13 @@ impl<I: Interceptor> ClientConnection<'_, I> {
         if let Some((rejection, withheld)) = withheld {
             let mut response = decode()?;
             rejection.add_results(format, &mut response, &withheld, &names.lock());
-            return Some(format.encode_response(head, &response));
+            return Some(format.encode_response(head.correlation_id, &response));
         }
         let edited = |rejection: &Rejection| {
             let mut response = decode()?;
             rejection
                 .edit(head.api, format, &mut response, &names.lock())
-                .then(|| format.encode_response(head, &response))
+                .then(|| format.encode_response(head.correlation_id, &response))
         };
         let is_due = |when, effect: &Effect, selection: &Selection| {
             let is_time = match when {

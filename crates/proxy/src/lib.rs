@@ -6,7 +6,6 @@
 
 mod addresses;
 mod forwarding;
-pub mod message;
 pub mod rejection;
 pub mod subjects;
 

@@ -4,17 +4,15 @@
 //! A request that must not take effect is answered by the proxy, or forwarded without the selected partitions. One
 //! that only reads is forwarded whole, and its response is edited.
 
-use crate::{
-    message::{Format, Struct, Value},
-    subjects::{
-        self, GROUPS, PARTITION_INDEX, PARTITION_LISTS, TOPIC_ID, TOPIC_LISTS, TOPIC_NAME, TOPIC_NAME_LISTS,
-        TopicNames, element_fields,
-    },
+use crate::subjects::{
+    self, GROUPS, PARTITION_INDEX, PARTITION_LISTS, TOPIC_ID, TOPIC_LISTS, TOPIC_NAME, TOPIC_NAME_LISTS, TopicNames,
+    element_fields,
 };
 use protocol::{
     api::{self, Api},
     error_code::ErrorCode,
     guard::schema::Field,
+    tree::{Format, Struct, Value},
 };
 
 const ERROR_CODE: &[&str] = &["error_code", "partition_error_code"];

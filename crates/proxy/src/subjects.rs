@@ -1,8 +1,8 @@
 //! Pure. The topics, partitions and groups that a message is about, found by the names that Kafka's schemas give to
 //! their fields.
 
-use crate::message::{Struct, Value};
 use protocol::guard::schema::{Field, FieldType};
+use protocol::tree::{Struct, Value};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -80,7 +80,7 @@ impl Subjects {
     fn collect(&mut self, message: &Struct, names: &TopicNames) {
         for (field, value) in &message.fields {
             if GROUPS.contains(&field.name) {
-                let ids = value.elements().iter().chain([value]).filter_map(Value::text);
+                let ids = value.one_or_many().iter().filter_map(Value::text);
                 self.groups.extend(ids.map(str::to_owned));
             }
             if !TOPIC_LISTS.contains(&field.name) && !TOPIC_NAME_LISTS.contains(&field.name) {

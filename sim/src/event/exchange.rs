@@ -1,19 +1,16 @@
 //! Pure. A request of a well-behaved client together with its response, as they were on the wire.
 
-use super::Fields;
 use bytes::Buf;
 use client::connection::{RequestEvent, RequestStage};
 use protocol::{
     api::{self, Api, ApiKey},
     error_code::ErrorCode,
+    frame::{LENGTH_BYTES, parse_request_head},
+    guard::MessageLimits,
     ids::{BrokerId, PartitionIndex, TopicId},
+    tree::{Format, Struct},
 };
 use std::{cell::OnceCell, fmt, net::SocketAddrV4};
-
-/// The size of a request's length, API key, version and correlation id, in bytes.
-const REQUEST_PREFIX_BYTES: usize = 12;
-/// The size of a response's correlation id, in bytes.
-const RESPONSE_PREFIX_BYTES: usize = 4;
 
 /// A step of one request. Its messages are decoded when a check first needs them.
 #[derive(Debug)]
@@ -26,15 +23,15 @@ pub struct Exchange {
     pub sent_at: u64,
     event: RequestEvent,
     version: i16,
-    request: OnceCell<Fields>,
-    response: OnceCell<Fields>,
+    request: OnceCell<Struct>,
+    response: OnceCell<Struct>,
 }
 
 /// A struct of a message, with what it and the structs around it refer to.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
     /// The struct itself.
-    pub fields: &'a Fields,
+    pub fields: &'a Struct,
     /// The name of the topic.
     pub topic: Option<&'a str>,
     /// The id of the topic.
@@ -76,19 +73,18 @@ impl Exchange {
     }
 
     /// Returns the fields of the request.
-    pub fn request(&self) -> &Fields {
+    pub fn request(&self) -> &Struct {
         self.request.get_or_init(|| {
-            let mut rest = self.event.request.slice(REQUEST_PREFIX_BYTES..);
-            let client_id_bytes = rest.get_i16().max(0);
-            rest.advance(client_id_bytes as usize);
-            Fields::decode(self.api.request, self.version, rest).expect("the client's request is well-formed")
+            let head = parse_request_head(self.event.request.slice(LENGTH_BYTES..), self.api.planes[0]).ok();
+            let request = head.and_then(|head| Format::of_request(&head).decode(&head.body, &MessageLimits::RESPONSE));
+            request.expect("the client's request is well-formed")
         })
     }
 
     /// Returns the fields of the response, once the client has one. ApiVersions has a header of its own, and none.
-    pub fn response(&self) -> Option<&Fields> {
+    pub fn response(&self) -> Option<&Struct> {
         let RequestStage::Answered(frame) = self.stage() else { return None };
-        let decode = || Fields::decode(self.api.response, self.version, frame.slice(RESPONSE_PREFIX_BYTES..));
+        let decode = || Format::response(self.api, self.version).decode_response(frame);
         (self.api.key != api::API_VERSIONS)
             .then(|| self.response.get_or_init(|| decode().expect("the broker's response is well-formed")))
     }
@@ -111,7 +107,7 @@ impl Exchange {
     }
 
     /// Returns the part of the request that an entry for a partition answers.
-    pub fn request_for(&self, answer: &Entry<'_>) -> Option<&Fields> {
+    pub fn request_for(&self, answer: &Entry<'_>) -> Option<&Struct> {
         let key = |entry: &Entry<'_>| (entry.topic.map(str::to_owned), entry.topic_id, entry.partition);
         self.requested().into_iter().find(|entry| key(entry) == key(answer)).map(|entry| entry.fields)
     }
@@ -135,7 +131,7 @@ impl fmt::Display for Exchange {
 }
 
 impl<'a> Entry<'a> {
-    fn enter(self, fields: &'a Fields) -> Self {
+    fn enter(self, fields: &'a Struct) -> Self {
         let partition = fields.find_number(&["partition_index", "partition", "index"]);
         let transactional_id = fields.find_text(&["transactional_id", "v3_and_below_transactional_id"]);
         Self {

@@ -2,7 +2,7 @@
 //! group member last spoke. All times are in nanoseconds.
 
 use super::{Ledger, NEVER};
-use crate::event::{Entry, Exchange, Fields};
+use crate::event::{Entry, Exchange};
 use broker::transaction_coordinator::partition_for;
 use client::connection::RequestStage;
 use groups::record::TopicPartitions;
@@ -12,6 +12,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, PartitionIndex, TopicId, TopicPartition},
     transaction::TRANSACTION_STATE_TOPIC,
+    tree::Struct,
 };
 use std::collections::BTreeMap;
 
@@ -129,7 +130,7 @@ impl MemberSession {
             let is_sent = exchange.response().is_none();
             self.has_abandoned_heartbeat |= std::mem::replace(&mut self.has_pending_heartbeat, is_sent) && is_sent;
         }
-        if let Some(assignment) = exchange.response().filter(|_| epoch.is_some()).and_then(Fields::assignment) {
+        if let Some(assignment) = exchange.response().filter(|_| epoch.is_some()).and_then(assignment_in) {
             self.assignment = Some(assignment);
         }
         if exchange.is(&[api::JOIN_GROUP]) && exchange.response().is_some() {
@@ -201,7 +202,7 @@ impl Ledger {
     }
 
     /// Returns the partition whose leader coordinates a key of a FindCoordinator request, if its topic exists.
-    pub fn coordinated_by(&self, request: &Fields, key: &str) -> Option<TopicPartition> {
+    pub fn coordinated_by(&self, request: &Struct, key: &str) -> Option<TopicPartition> {
         if request.number("key_type") == 1 { self.transaction_partition(key) } else { self.offsets_partition(key) }
     }
 
@@ -212,14 +213,12 @@ impl Ledger {
     }
 }
 
-impl Fields {
-    /// Returns the assignment in a ConsumerGroupHeartbeat response, if it has one.
-    pub fn assignment(&self) -> Option<TopicPartitions> {
-        let of_topic = |topic: &Fields| {
-            Some((topic.topic_id()?, topic.numbers("partitions").map(|index| PartitionIndex(index as i32)).collect()))
-        };
-        self.structs("assignment").next().map(|all| all.structs("topic_partitions").filter_map(of_topic).collect())
-    }
+/// Returns the assignment in a ConsumerGroupHeartbeat response, if it has one.
+pub fn assignment_in(response: &Struct) -> Option<TopicPartitions> {
+    let of_topic = |topic: &Struct| {
+        Some((topic.topic_id()?, topic.numbers("partitions").map(|index| PartitionIndex(index as i32)).collect()))
+    };
+    response.structs("assignment").next().map(|all| all.structs("topic_partitions").filter_map(of_topic).collect())
 }
 
 impl Entry<'_> {

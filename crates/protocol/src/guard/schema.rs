@@ -1,8 +1,7 @@
 //! Pure. Message schemas: the wire layout of each field in each version, in enough detail for validation.
 //!
 //! `build.rs` generates the schemas of all of Kafka's APIs from the definitions in `crates/protocol/messages`. Those of
-//! gregor's internal RPCs are written by hand. Only [`super::check`] traverses messages with them; they are not used
-//! for decoding.
+//! gregor's internal RPCs are written by hand.
 
 mod internal;
 

@@ -13,10 +13,13 @@ use crate::{
     journal::{ExchangeKind, Fate, Process},
 };
 use bytes::Bytes;
-use protocol::{api, frame::RequestHead};
+use protocol::{
+    api,
+    frame::RequestHead,
+    tree::{Format, Struct, response_errors},
+};
 use proxy::{
     Direction, Effect, FiredFault, FrameSink, FrameSource, Interceptor, When,
-    message::{Format, Struct, response_errors},
     rejection::Selection,
     subjects::{Subjects, TopicNames},
 };
@@ -143,7 +146,7 @@ impl ServiceConnection {
     fn read_response<'a>(&self, note: &'a Note, head: &RequestHead, frame: &Bytes) -> &'a RequestNote {
         note.answered.get_or_init(|| {
             let mut answered = note.request.clone();
-            let Some(body) = Format::of_response(head).decode_response(head, frame) else { return answered };
+            let Some(body) = Format::of_response(head).decode_response(frame) else { return answered };
             let error = response_errors(head, frame).first().copied();
             self.shared.update(|state| {
                 let names = &self.shared.topic_names.lock();

@@ -10,10 +10,10 @@ use protocol::{
     error_code::ErrorCode,
     ids::PartitionIndex,
     record_batch::{self, BatchHeader, Record},
+    tree::{Struct, Value},
 };
 use proxy::{
     Direction,
-    message::{Struct, Value},
     subjects::{TRANSACTIONAL_ID, TopicNames, partition_structs},
 };
 use scenario::{Scenario, condition::Measure};

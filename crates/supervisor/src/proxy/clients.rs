@@ -3,10 +3,13 @@
 use super::{CLIENTS, RecordedRequest, Route};
 use crate::CLIENT_ID;
 use bytes::Bytes;
-use protocol::{error_code::ErrorCode, frame::RequestHead};
+use protocol::{
+    error_code::ErrorCode,
+    frame::RequestHead,
+    tree::{Struct, response_errors},
+};
 use proxy::{
     Direction, Effect, FiredFault, Frames, Interceptor, When,
-    message::{Struct, response_errors},
     rejection::Selection,
     subjects::{Subjects, TopicNames},
 };

@@ -2,117 +2,39 @@
 //! codec that the brokers use. Tagged fields are neither written nor read.
 
 use crate::{access::requests::FieldValue, event::TenantRequest};
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Bytes, BytesMut};
 use protocol::{
     api::Api,
-    frame::LENGTH_BYTES,
-    guard::{
-        self, MessageLimits,
-        schema::{Field, FieldType},
-    },
+    guard::schema::{Field, FieldType},
     ids::TopicId,
-    record_batch::varint,
+    tree::{Format, Struct, Value},
 };
 
-/// Returns the fields that a version has on the wire.
-fn present(fields: &'static [Field], version: i16) -> impl Iterator<Item = &'static Field> {
-    fields.iter().filter(move |field| field.tag.is_none() && field.is_in(version))
-}
-
-/// Returns the size of a type in bytes or, if that varies, the size of its length before KIP-482.
-fn width(kind: &FieldType) -> usize {
-    match kind {
-        FieldType::Bool | FieldType::Int8 | FieldType::Struct(_) => 1,
-        FieldType::Int16 | FieldType::Uint16 | FieldType::String => 2,
-        FieldType::Int32 | FieldType::Bytes | FieldType::Array(_) | FieldType::Structs(_) => 4,
-        FieldType::Int64 | FieldType::Float64 => 8,
-        FieldType::Uuid => 16,
-    }
-}
-
-/// Returns the frame of a request, with its length and header.
+/// Returns the frame of a request, with its length and header. The connection replaces its correlation id.
 pub(super) fn encode(request: &TenantRequest, topic_id: TopicId) -> BytesMut {
-    let (api, version) = (request.api.api(), request.version);
-    let is_flexible = version >= api.request.flexible_since;
-    let mut writer = Writer { request, topic_id, is_flexible, out: BytesMut::zeroed(LENGTH_BYTES) };
-    writer.out.put_i16(api.key.0);
-    writer.out.put_i16(version);
-    // The correlation id, which the connection replaces, and a null client id.
-    writer.out.put_i32(0);
-    writer.out.put_i16(-1);
-    writer.no_tagged_fields();
-    writer.fields(api.request.fields);
-    let length = (writer.out.len() - LENGTH_BYTES) as i32;
-    writer.out[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
-    writer.out
+    let format = Format::request(request.api.api(), request.version);
+    let message = format.build(format.schema.fields, &|field, kind| choose(request, topic_id, field, kind));
+    format.encode_request(0, &message).into()
 }
 
-struct Writer<'a> {
-    request: &'a TenantRequest,
-    topic_id: TopicId,
-    is_flexible: bool,
-    out: BytesMut,
-}
-
-impl Writer<'_> {
-    fn fields(&mut self, fields: &'static [Field]) {
-        let version = self.request.version;
-        for field in present(fields, version) {
-            let (value, is_nullable) = (self.request.api.value(field.name), version >= field.nullable_since);
-            let is_array = matches!(field.kind, FieldType::Array(_) | FieldType::Structs(_));
-            match value {
-                None | Some(FieldValue::Null) if is_nullable && !is_array => self.length(&field.kind, -1),
-                Some(FieldValue::Null) if is_nullable => self.length(&field.kind, -1),
-                Some(FieldValue::Null | FieldValue::Empty) => self.length(&field.kind, 0),
-                _ => self.value(&field.kind, value),
-            }
-        }
-        self.no_tagged_fields();
-    }
-
-    fn no_tagged_fields(&mut self) {
-        self.out.extend(self.is_flexible.then_some(0_u8));
-    }
-
-    /// Writes a length, in which -1 stands for null.
-    fn length(&mut self, kind: &FieldType, length: i64) {
-        match self.is_flexible && !matches!(kind, FieldType::Struct(_)) {
-            true => varint::put_unsigned(&mut self.out, (length + 1) as u32),
-            false => self.out.put_int(length, width(kind)),
-        }
-    }
-
-    fn value(&mut self, kind: &FieldType, value: Option<FieldValue>) {
-        let number = match value {
-            Some(FieldValue::Number(number)) => number,
-            Some(FieldValue::RequestId) => self.request.id as i64,
-            _ => 0,
-        };
-        match kind {
-            FieldType::Float64 => self.out.put_f64(number as f64),
-            FieldType::Uuid if value == Some(FieldValue::TopicId) => self.out.put_slice(self.topic_id.0.as_bytes()),
-            FieldType::Uuid => self.out.put_u128(0),
-            FieldType::String | FieldType::Bytes => {
-                let text = match value {
-                    Some(FieldValue::Text(text)) => text.to_owned(),
-                    Some(FieldValue::NameOf(subject)) => self.request.name_of(subject).to_owned(),
-                    Some(FieldValue::RequestId) => number.to_string(),
-                    _ => String::new(),
-                };
-                self.length(kind, text.len() as i64);
-                self.out.put_slice(text.as_bytes());
-            }
-            FieldType::Array(element) => {
-                self.length(kind, 1);
-                self.value(element, value);
-            }
-            FieldType::Structs(fields) => {
-                self.length(kind, 1);
-                self.fields(fields);
-            }
-            FieldType::Struct(fields) => self.fields(fields),
-            _ => self.out.put_int(number, width(kind)),
-        }
+/// Returns the value of a field, or of its element, unless that is the default of [`Format::build`].
+fn choose(request: &TenantRequest, topic_id: TopicId, field: &Field, kind: FieldType) -> Option<Value> {
+    let is_nullable = request.version >= field.nullable_since;
+    let is_array = matches!(field.kind, FieldType::Array(_) | FieldType::Structs(_));
+    let bytes = |bytes: &[u8]| Some(Value::Bytes(Bytes::copy_from_slice(bytes)));
+    match (request.api.value(field.name), kind) {
+        (None, _) if is_nullable && !is_array => Some(Value::Null),
+        (Some(FieldValue::Null), _) if is_nullable => Some(Value::Null),
+        (Some(FieldValue::Null | FieldValue::Empty), _) if is_array => Some(Value::List(Vec::new())),
+        (Some(FieldValue::TopicId), FieldType::Uuid) => bytes(topic_id.0.as_bytes()),
+        (Some(FieldValue::Text(text)), FieldType::String | FieldType::Bytes) => bytes(text.as_bytes()),
+        (Some(FieldValue::NameOf(of)), FieldType::String | FieldType::Bytes) => bytes(request.name_of(of).as_bytes()),
+        (Some(FieldValue::RequestId), FieldType::String | FieldType::Bytes) => bytes(request.id.to_string().as_bytes()),
+        (_, FieldType::Array(_) | FieldType::Structs(_) | FieldType::Struct(_)) => None,
+        (_, FieldType::String | FieldType::Bytes | FieldType::Uuid) => None,
+        (Some(FieldValue::Number(number)), _) => Some(Value::Number(number)),
+        (Some(FieldValue::RequestId), _) => Some(Value::Number(request.id as i64)),
+        _ => None,
     }
 }
 
@@ -126,75 +48,25 @@ pub(super) enum ResponseValue {
 
 /// Returns the numbers and strings of a response at any depth, each with the name of its field, or `None` if the
 /// response does not match its schema.
-pub(super) fn decode(api: &Api, version: i16, frame: &[u8]) -> Option<Vec<(&'static str, ResponseValue)>> {
-    let is_flexible = version >= api.response.flexible_since;
-    let mut reader = Reader { version, is_flexible, rest: frame, values: Vec::new() };
-    let _correlation_id = reader.rest.try_get_i32().ok()?;
-    if api.response_header_version(version) == 1 {
-        reader.skip_tagged_fields()?;
-    }
-    reader.fields(api.response.fields)?;
-    reader.rest.is_empty().then_some(reader.values)
+pub(super) fn decode(api: &Api, version: i16, frame: &Bytes) -> Option<Vec<(&'static str, ResponseValue)>> {
+    let mut values = Vec::new();
+    flatten(&Format::response(api, version).decode_response(frame)?, &mut values);
+    Some(values)
 }
 
-struct Reader<'a> {
-    version: i16,
-    is_flexible: bool,
-    rest: &'a [u8],
-    values: Vec<(&'static str, ResponseValue)>,
-}
-
-impl Reader<'_> {
-    fn fields(&mut self, fields: &'static [Field]) -> Option<()> {
-        for field in present(fields, self.version) {
-            let may_be_absent = matches!(field.kind, FieldType::Struct(_)) && self.version >= field.nullable_since;
-            if !may_be_absent || self.rest.try_get_i8().ok()? >= 0 {
-                self.value(field.name, &field.kind)?;
+fn flatten(parent: &Struct, values: &mut Vec<(&'static str, ResponseValue)>) {
+    for (field, value) in parent.fields.iter().filter(|(field, _)| field.tag.is_none()) {
+        let is_text = matches!(field.kind, FieldType::String | FieldType::Bytes | FieldType::Array(FieldType::String));
+        for value in value.one_or_many() {
+            match value {
+                Value::Number(number) => values.push((field.name, ResponseValue::Number(*number))),
+                Value::Bytes(bytes) if is_text && !bytes.is_empty() => {
+                    values.push((field.name, ResponseValue::Text(String::from_utf8_lossy(bytes).into_owned())));
+                }
+                Value::Struct(inner) => flatten(inner, values),
+                Value::Null | Value::Bytes(_) | Value::List(_) => {}
             }
         }
-        self.skip_tagged_fields()
-    }
-
-    fn skip_tagged_fields(&mut self) -> Option<()> {
-        if self.is_flexible {
-            guard::skip_tagged_fields(&mut self.rest, &MessageLimits::RESPONSE).ok()
-        } else {
-            Some(())
-        }
-    }
-
-    /// Reads a signed number of the type's width.
-    fn number(&mut self, kind: &FieldType) -> Option<i64> {
-        let (first, others) = self.rest.split_off(..width(kind))?.split_first()?;
-        Some(others.iter().fold(i64::from(*first as i8), |number, byte| number << 8 | i64::from(*byte)))
-    }
-
-    /// Reads a length. Null counts as empty.
-    fn length(&mut self, kind: &FieldType) -> Option<usize> {
-        let length = match self.is_flexible {
-            true => i64::from(varint::take_unsigned(&mut self.rest)?) - 1,
-            false => self.number(kind)?,
-        };
-        Some(length.max(0) as usize)
-    }
-
-    fn value(&mut self, name: &'static str, kind: &FieldType) -> Option<()> {
-        match kind {
-            FieldType::Float64 | FieldType::Uuid => self.rest = self.rest.get(width(kind)..)?,
-            FieldType::String | FieldType::Bytes => {
-                let length = self.length(kind)?;
-                let text = String::from_utf8_lossy(self.rest.split_off(..length)?);
-                self.values.extend((length > 0).then(|| (name, ResponseValue::Text(text.into_owned()))));
-            }
-            FieldType::Array(element) => (0..self.length(kind)?).try_for_each(|_| self.value(name, element))?,
-            FieldType::Structs(fields) => (0..self.length(kind)?).try_for_each(|_| self.fields(fields))?,
-            FieldType::Struct(fields) => self.fields(fields)?,
-            _ => {
-                let number = self.number(kind)?;
-                self.values.push((name, ResponseValue::Number(number)));
-            }
-        }
-        Some(())
     }
 }
 
@@ -202,7 +74,12 @@ impl Reader<'_> {
 mod tests {
     use super::*;
     use crate::access::requests::TENANT_APIS;
-    use protocol::{api::Plane, frame::parse_request_head, ids::BrokerId};
+    use protocol::{
+        api::Plane,
+        frame::{LENGTH_BYTES, parse_request_head},
+        guard::{self, MessageLimits},
+        ids::BrokerId,
+    };
 
     #[test]
     fn every_request_of_tenants_matches_its_schema_in_every_version() {

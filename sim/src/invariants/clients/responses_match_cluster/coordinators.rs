@@ -1,6 +1,7 @@
 //! Pure. The assignments, offsets and listings that a coordinator returns agree with the records that it has written.
 
 use super::require;
+use crate::ledger::assignment_in;
 use crate::{
     event::{Entry, Exchange},
     ledger::{AnswerSource, Ledger, MemberSession, SECOND},
@@ -80,7 +81,7 @@ pub(super) fn check_assignment(ledger: &Ledger, exchange: &Exchange, entry: &Ent
     let (Some(group), Some(id), Some(epoch)) = (entry.group, exchange.member(), epoch) else { return Ok(()) };
     // After a lost response a member sends all fields, and only the answer to that can tell it what it has missed.
     let is_full = exchange.request().number("rebalance_timeout_ms") >= 0;
-    let assigned = entry.fields.assignment();
+    let assigned = assignment_in(entry.fields);
     require(assigned.is_some() || !is_full, || format!("no assignment for a full heartbeat of {id}"))?;
     // A response without an assignment confirms the previous one.
     let session = ledger.sessions.member(group, id).filter(|session| !session.has_abandoned_heartbeat);
