@@ -175,7 +175,7 @@ impl Broker {
         let unused_proof = previous_broker_epoch.filter(|_| corrupt.is_empty());
         registration.corrupt_logs = corrupt;
         let fetching = fetcher_config(&config, brokers.clone());
-        let identity = (metadata_cache::principal(config.node_id), config.cluster_id.clone());
+        let cluster_id = config.cluster_id.clone();
         let (links, source, voters_link) = links(&config, &partitions, brokers, login);
         let (controllers, heartbeat_link) = (links.controllers.clone(), source.heartbeats.clone());
         let lifecycle = BrokerLifecycle::new(incarnation_id, previous_broker_epoch);
@@ -209,7 +209,7 @@ impl Broker {
                 "directory-assignments",
                 assignments::run(partitions.context().clone(), controllers.clone(), channels.assignments, stop.clone()),
             ),
-            task::spawn_critical("log-info", log_info::run(partitions.clone(), controllers, identity, stop.clone())),
+            task::spawn_critical("log-info", log_info::run(partitions.clone(), controllers, cluster_id, stop.clone())),
             task::spawn_critical("replica-manager", partitions.clone().run(stop.clone())),
             task::spawn_critical("log-cleaner", partitions.run_cleaner(stop.clone())),
             task::spawn_critical(

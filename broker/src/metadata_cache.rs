@@ -224,7 +224,6 @@ impl MetadataCache {
         }
         let position = self.image().history().position();
         let request = MetadataFetchRequest {
-            principal: principal(source.node_id),
             cluster_id: source.cluster_id.clone(),
             broker_id: source.node_id,
             from: position.offset,
@@ -309,9 +308,4 @@ fn from_records(
     let (image, changes) = delta.finish();
     observe::emit(|| ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() });
     Ok(Some((image, changes)))
-}
-
-/// Returns the principal that a broker presents to controllers, such as `User:broker-1`.
-pub fn principal(node_id: BrokerId) -> String {
-    format!("User:broker-{node_id}")
 }

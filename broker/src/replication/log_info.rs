@@ -8,10 +8,9 @@ use crate::controller_link::ControllerLink;
 use crate::partition::Partition;
 use crate::replica_manager::ReplicaManager;
 use metadata::image::PartitionImage;
-use protocol::api;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, TopicPartition};
-use protocol::internal::{EPOCHS_MAX, ReplicaLogInfo, ReplicaLogInfoRequest};
+use protocol::internal::{REPORTED_REPLICAS_MAX, ReplicaLogInfo, ReplicaLogInfoRequest};
 use runtime::sync::Shutdown;
 use runtime::time;
 use std::sync::Arc;
@@ -22,17 +21,11 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of one ReplicaLogInfo request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the maximum number of replicas in one request. With their leader epochs they fit the API's element limit.
-fn replicas_max() -> usize {
-    let api = api::find(api::REPLICA_LOG_INFO).expect("the API is in the table");
-    api.limits.total_elements_max / (EPOCHS_MAX + 1)
-}
-
-/// Sends reports until shutdown is requested. `principal` identifies this broker, as `User:name`.
+/// Sends reports until shutdown is requested.
 pub async fn run(
     partitions: Arc<ReplicaManager>,
     controller: Arc<ControllerLink>,
-    (principal, cluster_id): (String, String),
+    cluster_id: String,
     shutdown: Shutdown,
 ) {
     let context = partitions.context();
@@ -40,9 +33,8 @@ pub async fn run(
         let changed = partitions.leader_lost().notified();
         let (replicas, is_complete) = leaderless(&partitions);
         let report = async {
-            for replicas in replicas.chunks(replicas_max()) {
+            for replicas in replicas.chunks(REPORTED_REPLICAS_MAX) {
                 let request = ReplicaLogInfoRequest {
-                    principal: principal.clone(),
                     cluster_id: cluster_id.clone(),
                     broker_id: context.local,
                     broker_epoch: context.image.broker_epoch(context.local).unwrap_or(BrokerEpoch::UNKNOWN),

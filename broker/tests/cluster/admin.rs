@@ -172,7 +172,6 @@ fn client_listener_rejects_inter_broker_apis_when_one_listener_is_configured() {
         let described = connection.call_at(2, &DescribeClusterRequest::default()).await.unwrap();
         assert_eq!((described.brokers[0].host.as_str(), described.brokers[0].port), ("10.0.0.1", 9092));
         let probe = protocol::internal::BrokerProbeRequest {
-            principal: "User:alice".to_owned(),
             cluster_id: CLUSTER.to_owned(),
             controller_id: protocol::ids::BrokerId(1),
         };
@@ -188,7 +187,6 @@ fn inter_broker_plane_serves_probes_but_not_metadata() {
         let options = client::ConnectionOptions { client_id: "controller-1-probe".to_owned(), ..Default::default() };
         let connection = client::Connection::connect(&Cluster::inter_broker_address(2), options).await.unwrap();
         let probe = |cluster_id: &str| protocol::internal::BrokerProbeRequest {
-            principal: "User:controller-1".to_owned(),
             cluster_id: cluster_id.to_owned(),
             controller_id: protocol::ids::BrokerId(1),
         };

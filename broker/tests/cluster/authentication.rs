@@ -192,8 +192,8 @@ fn client_id_of_node_does_not_let_user_probe_broker() {
             let (client_id, security) = ("controller-1-probe".to_owned(), security("PLAIN", user, user));
             let options = ConnectionOptions { client_id, security, ..Default::default() };
             let connection = Connection::connect(&Cluster::address(1), options).await.unwrap();
-            let (principal, cluster_id) = (String::new(), CLUSTER.to_owned());
-            let probe = BrokerProbeRequest { principal, cluster_id, controller_id: protocol::ids::BrokerId(1) };
+            let cluster_id = CLUSTER.to_owned();
+            let probe = BrokerProbeRequest { cluster_id, controller_id: protocol::ids::BrokerId(1) };
             assert_eq!(connection.call(&probe).await.is_ok(), is_answered, "{user}");
         }
     });

@@ -339,13 +339,10 @@ async fn send_controller_requests(node: &mut Requester) {
     node.send(0, AssignReplicasToDirsRequest::default(), denied).await;
     Box::pin(send_admin_requests(node)).await;
 
-    // A super user in the body of a request must not count.
-    let (admin, cluster_id, broker_id) = (|| "User:admin".to_owned(), || CLUSTER.to_owned(), BrokerId(1));
+    let (cluster_id, broker_id) = (|| CLUSTER.to_owned(), BrokerId(1));
     let (kind, body) = (RaftMessageType::Vote, Bytes::new());
-    node.send(0, RaftRequest { principal: admin(), cluster_id: cluster_id(), kind, target: broker_id, body }, denied)
-        .await;
+    node.send(0, RaftRequest { cluster_id: cluster_id(), kind, target: broker_id, body }, denied).await;
     let fetch = MetadataFetchRequest {
-        principal: admin(),
         cluster_id: cluster_id(),
         broker_id,
         from: MetadataOffset(0),
@@ -355,8 +352,7 @@ async fn send_controller_requests(node: &mut Requester) {
     };
     node.send(0, fetch, denied).await;
     let (broker_epoch, replicas) = (BrokerEpoch(1), Vec::new());
-    let report =
-        ReplicaLogInfoRequest { principal: admin(), cluster_id: cluster_id(), broker_id, broker_epoch, replicas };
+    let report = ReplicaLogInfoRequest { cluster_id: cluster_id(), broker_id, broker_epoch, replicas };
     node.send(0, report, denied).await;
 }
 

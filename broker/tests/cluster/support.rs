@@ -265,7 +265,6 @@ impl Cluster {
     /// Returns the cluster secret, as a broker obtains it.
     pub async fn secret() -> Option<ClusterSecret> {
         let fetch = MetadataFetchRequest {
-            principal: String::new(),
             cluster_id: CLUSTER.to_owned(),
             broker_id: BrokerId(1),
             from: MetadataOffset(0),

@@ -226,7 +226,6 @@ impl Fixture {
 
     fn report(&mut self, id: i32, info: ReplicaLogInfo) -> ErrorCode {
         let request = ReplicaLogInfoRequest {
-            principal: format!("User:broker-{id}"),
             cluster_id: CLUSTER.into(),
             broker_id: BrokerId(id),
             broker_epoch: BrokerEpoch(self.epoch(id)),

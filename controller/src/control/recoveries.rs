@@ -127,7 +127,6 @@ mod tests {
             let (mut fixture, tp) = leaderless();
             let current_leader_epoch = LeaderEpoch(leader_epoch);
             fixture.decide(ReplicaLogInfoRequest {
-                principal: "User:broker-1".into(),
                 cluster_id: CLUSTER.into(),
                 broker_id: BrokerId(1),
                 broker_epoch: BrokerEpoch(fixture.epoch(1) - broker_epoch_lag),

@@ -218,13 +218,7 @@ impl Link {
     }
 
     fn request(&self, kind: RaftMessageType, body: Bytes) -> RaftRequest {
-        RaftRequest {
-            principal: format!("User:controller-{}", self.options.node_id),
-            cluster_id: self.options.cluster_id.clone(),
-            kind,
-            target: self.target.id,
-            body,
-        }
+        RaftRequest { cluster_id: self.options.cluster_id.clone(), kind, target: self.target.id, body }
     }
 
     /// Sends one request. The timeout is `timeout` plus the transfer time of the body.

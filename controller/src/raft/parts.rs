@@ -26,7 +26,7 @@ pub struct MessagePart {
     /// The byte position of this part in the message.
     position: usize,
     /// The [`RaftMessageType`] of the message. Set only in the last part.
-    pub completes: Option<i8>,
+    pub completes: Option<RaftMessageType>,
     bytes: EncodedBytes,
 }
 
@@ -40,7 +40,7 @@ pub fn split(
 ) -> impl Iterator<Item = MessagePart> {
     (0..body.len()).step_by(part_bytes).map(move |position| {
         let end = body.len().min(position + part_bytes);
-        let completes = (end == body.len()).then_some(kind as i8);
+        let completes = (end == body.len()).then_some(kind);
         MessagePart { sender, message_id, position, completes, bytes: EncodedBytes(body.slice(position..end)) }
     })
 }
@@ -67,8 +67,7 @@ impl Reassembly {
             return Err(ErrorCode::InvalidRequest);
         }
         body.extend_from_slice(&part.bytes.0);
-        let Some(kind) = part.completes else { return Ok(None) };
-        Ok(Some((RaftMessageType::from_wire(kind).ok_or(ErrorCode::InvalidRequest)?, std::mem::take(body).into())))
+        Ok(part.completes.map(|kind| (kind, std::mem::take(body).into())))
     }
 }
 

@@ -5,8 +5,10 @@
 use super::{admission::VoterSet, members::MemberEndpoint};
 use bytes::Bytes;
 use protocol::ids::{BrokerId, MetadataOffset};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde::{Deserialize, Serialize};
 use std::fmt;
+
+pub use protocol::internal::EncodedBytes;
 
 openraft::declare_raft_types!(
     /// The openraft type configuration. It uses standard Raft leader ids: at most one leader per term.
@@ -90,44 +92,6 @@ pub enum ApplyResult {
     Applied(MetadataOffset),
     /// The batch was skipped, because it was generated in a different term or for a different offset.
     Stale,
-}
-
-/// An encoded metadata record, image or message part, which serde serializes as a byte string.
-#[derive(Clone, PartialEq, Eq)]
-pub struct EncodedBytes(pub Bytes);
-
-impl fmt::Debug for EncodedBytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.0.len())
-    }
-}
-
-impl Serialize for EncodedBytes {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&self.0)
-    }
-}
-
-impl<'de> Deserialize<'de> for EncodedBytes {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct BytesVisitor;
-        impl de::Visitor<'_> for BytesVisitor {
-            type Value = EncodedBytes;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("bytes")
-            }
-
-            fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<EncodedBytes, E> {
-                Ok(EncodedBytes(Bytes::copy_from_slice(bytes)))
-            }
-
-            fn visit_byte_buf<E: de::Error>(self, bytes: Vec<u8>) -> Result<EncodedBytes, E> {
-                Ok(EncodedBytes(bytes.into()))
-            }
-        }
-        deserializer.deserialize_bytes(BytesVisitor)
-    }
 }
 
 /// Returns the log id with the given term and index.

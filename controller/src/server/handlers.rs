@@ -207,7 +207,7 @@ impl ControllerApis {
     }
 }
 
-/// Checks that the sender may act as a broker or a controller. A principal in a request's body proves nothing.
+/// Checks that the sender may act as a broker or a controller.
 fn authorize_node(context: &RequestContext) -> Result<(), ErrorCode> {
     context.authorize(AclOperation::ClusterAction, Resource::Cluster)
 }

@@ -70,11 +70,7 @@ impl BrokerProber {
         if let Err(error) = &login {
             tracing::info!(%error, "controller cannot probe brokers: it fences them when their sessions expire");
         }
-        let request = BrokerProbeRequest {
-            principal: format!("User:controller-{}", config.node_id),
-            cluster_id: config.cluster_id.clone(),
-            controller_id: config.node_id,
-        };
+        let request = BrokerProbeRequest { cluster_id: config.cluster_id.clone(), controller_id: config.node_id };
         Self {
             request,
             login,

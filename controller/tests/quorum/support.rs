@@ -233,7 +233,6 @@ pub async fn fetch_metadata(
     max_wait_ms: i32,
 ) -> MetadataFetchResponse {
     let request = MetadataFetchRequest {
-        principal: "User:test".to_owned(),
         cluster_id: cluster_id.to_owned(),
         broker_id: BrokerId(101),
         from: from.offset,

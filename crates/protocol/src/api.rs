@@ -67,6 +67,11 @@ impl Api {
         self.min <= version && version <= self.max
     }
 
+    /// Returns whether this is one of gregor's [internal](crate::internal) RPCs.
+    pub const fn is_internal(&self) -> bool {
+        self.key.0 >= RAFT.0
+    }
+
     /// Returns whether listeners of this type serve the API.
     pub fn is_on(&self, plane: Plane) -> bool {
         self.planes.contains(&plane)
@@ -232,7 +237,7 @@ api_table! {
     DESCRIBE_TOPIC_PARTITIONS = 75 DescribeTopicPartitionsRequest 0..=0 CLIENT, broker describe_topic_partitions;
     ADD_RAFT_VOTER = 80 AddRaftVoterRequest 0..=0 ADMIN, quorum add_raft_voter;
     REMOVE_RAFT_VOTER = 81 RemoveRaftVoterRequest 0..=0 ADMIN, quorum remove_raft_voter;
-    RAFT = 20000 RaftRequest 0..=1 CONTROLLER, controller raft;
+    RAFT = 20000 RaftRequest 0..=0 CONTROLLER, controller raft;
     METADATA_FETCH = 20001 MetadataFetchRequest 0..=0 CONTROLLER, controller metadata_fetch;
     BROKER_PROBE = 20002 BrokerProbeRequest 0..=0 INTER_BROKER, broker broker_probe;
     REPLICA_LOG_INFO = 20003 ReplicaLogInfoRequest 0..=0 CONTROLLER, operation replica_log_info;

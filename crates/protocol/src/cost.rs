@@ -9,7 +9,7 @@
 //! such as the Metadata of all topics; and the decompression of batches, which has a fixed number of slots.
 //! `broker/tests/cluster/bounds.rs` checks the estimate against the allocations of every API.
 
-use crate::api::Api;
+use crate::api::{Api, RAFT};
 use crate::guard::{GuardError, MessageUsage};
 
 /// The highest estimate of a request that is still decoded. It admits as many elements as the guard does, each with
@@ -28,6 +28,8 @@ const ELEMENT_BYTES: usize = 1 << 10;
 const COPIES: usize = 6;
 /// The copies of a string for each element that is nested in its struct.
 const NESTED_COPIES: usize = 3;
+/// The bytes of an internal request that count as one element, because the guard cannot see the lists in its body.
+const INTERNAL_ELEMENT_BYTES: usize = 8;
 
 /// The memory that one request needs, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,8 +45,10 @@ pub struct RequestCost {
 /// # Errors
 /// `TooCostly` if they exceed [`WORKING_BYTES_MAX`] without the API's [`Api::result_bytes`].
 pub(crate) fn working_bytes(api: &Api, client_id_bytes: usize, usage: &MessageUsage) -> Result<usize, GuardError> {
+    // A Raft request has no list, and its parts are large.
+    let unseen = if api.is_internal() && api.key != RAFT { usage.size_bytes / INTERNAL_ELEMENT_BYTES } else { 0 };
     let parts = [
-        usage.elements.saturating_mul(ELEMENT_BYTES),
+        (usage.elements + unseen).saturating_mul(ELEMENT_BYTES),
         (usage.copied_bytes + client_id_bytes).saturating_mul(COPIES),
         usage.repeated_bytes.saturating_mul(NESTED_COPIES),
     ];

@@ -21,10 +21,11 @@ use bytes::BytesMut;
 use dispatch::{reencode_request, reencode_response};
 use files::{Direction, GoldenFrame, all};
 use mutation::Mutator;
-use protocol::api::Plane;
+use protocol::api::{Plane, REPLICA_LOG_INFO};
 use protocol::compression::{Compression, decompress};
-use protocol::frame::{FrameReader, parse_request_head};
-use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, WallMillis};
+use protocol::frame::{FrameReader, LENGTH_BYTES, decode_body, encode_request, parse_request_head};
+use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition, WallMillis};
+use protocol::internal::{LogExtent, ReplicaLogInfo, ReplicaLogInfoRequest};
 use protocol::record_batch::{
     BatchBuilder, ProduceLimits, RecordHeader, TimestampRule, batches, records, validate_produced, validate_replicated,
 };
@@ -99,6 +100,30 @@ fn decoding_has_bounded_allocation_when_body_is_random() {
             decode_within_bounds(golden, &bytes, "junk");
         }
     }
+}
+
+#[test]
+fn decoding_stays_within_cost_when_internal_request_is_mutated() {
+    let replica = ReplicaLogInfo {
+        partition: TopicPartition { topic_id: Default::default(), partition: Default::default() },
+        current_leader_epoch: Default::default(),
+        log: Some(LogExtent { epochs: vec![Default::default(); 3], ..LogExtent::default() }),
+        is_corrupt: false,
+        is_placeholder: false,
+    };
+    let (cluster_id, broker_id, broker_epoch) = Default::default();
+    let request = ReplicaLogInfoRequest { cluster_id, broker_id, broker_epoch, replicas: vec![replica; 20] };
+    let frame = encode_request(1, None, 0, &request).unwrap();
+    let (mut mutator, mut decoded) = (Mutator::new(SEED + 6), 0);
+    for case in 0..MUTATIONS_OF_EACH_BATCH {
+        let head = parse_request_head(mutator.mutated(&frame[LENGTH_BYTES..]).into(), Plane::Controller);
+        let Some(mut head) = head.ok().filter(|head| head.api_key == REPLICA_LOG_INFO) else { continue };
+        let Ok(cost) = head.cost() else { continue };
+        let allocated = allocated_by(|| drop(decode_body::<ReplicaLogInfoRequest>(&head)));
+        assert!(allocated <= cost.working_bytes, "case {case}: allocated {allocated} bytes for {cost:?}");
+        decoded += 1;
+    }
+    assert!(decoded > 100, "{decoded}");
 }
 
 #[test]

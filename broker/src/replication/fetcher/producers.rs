@@ -2,7 +2,6 @@
 //! producer state.
 
 use super::{FetchFailure, Fetcher};
-use crate::metadata_cache::principal;
 use crate::partition::{Partition, context::wall_now, state::FollowerPosition};
 use futures_util::future::join_all;
 use protocol::error_code::ErrorCode;
@@ -29,21 +28,14 @@ impl Fetcher {
             .collect()
     }
 
-    /// Installs the leader's producer state in each replica, or backs the replica off on an error. If the leader is too
-    /// old to support the request, the state is empty.
+    /// Installs the leader's producer state in each replica, or backs the replica off on an error.
     pub(super) async fn seed_producers(
         &mut self,
         unseeded: Vec<(Arc<Partition>, FollowerPosition)>,
     ) -> Result<(), FetchFailure> {
-        let connection = self.connection().await?;
-        let is_supported = connection.version_of::<ProducerSnapshotRequest>().is_ok();
-        let (connection, local) = (&connection, self.context.local);
+        let connection = &self.connection().await?;
         let responses = join_all(unseeded.iter().map(|(partition, at)| async move {
-            if !is_supported {
-                return Ok(Ok(ProducerState::new(at.fetch_offset)));
-            }
             let request = ProducerSnapshotRequest {
-                principal: principal(local),
                 partition: partition.id(),
                 current_leader_epoch: at.leader_epoch,
                 offset: at.fetch_offset,

@@ -4,6 +4,8 @@
 //! Each request is a plausible one with a single element in each array ([`values`]), except that one string is long,
 //! or one array is filled, or both.
 
+#[path = "internal.rs"]
+mod internal;
 #[path = "values.rs"]
 mod values;
 
@@ -88,7 +90,7 @@ pub fn requests(api: &'static Api, version: i16, target: &Target<'_>, scale: Sca
             elements = writer.elements * 7 / 8;
         }
     };
-    shapes(api, version).iter().filter_map(build).collect()
+    internal::requests(api, target, scale).into_iter().chain(shapes(api, version).iter().filter_map(build)).collect()
 }
 
 fn cost(frame: &Bytes, target: &Target<'_>) -> Result<RequestCost, FrameError> {

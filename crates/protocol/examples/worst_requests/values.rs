@@ -9,7 +9,7 @@ pub const TOPIC: &str = "flooded";
 /// A quota that throttles no client.
 pub(super) const RATE: f64 = 1e12;
 /// The id of no node. A valid request may fence the broker that it names.
-const UNKNOWN_NODE: i64 = 1_000;
+pub(super) const UNKNOWN_NODE: i64 = 1_000;
 
 /// The cluster that receives the requests. It has broker 1.
 pub struct Target<'a> {
@@ -78,7 +78,7 @@ impl RequestWriter<'_> {
             (_, "producer_id" | "v3_and_below_producer_id") => self.target.producer.0,
             (_, "producer_epoch" | "v3_and_below_producer_epoch") => self.target.producer.1.into(),
             (_, "replica_id") if self.target.plane == Plane::Client => -1,
-            (_, "replica_id" | "broker_id" | "controller_id" | "target") => UNKNOWN_NODE,
+            (_, "replica_id" | "broker_id") => UNKNOWN_NODE,
             (_, "broker_ids" | "replicas") => 1,
             (_, "acks" | "generation_id" | "generation_id_or_member_epoch" | "retention_time_ms") => -1,
             (_, "current_leader_epoch" | "last_fetched_epoch" | "num_partitions" | "replication_factor") => -1,

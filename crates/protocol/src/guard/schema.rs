@@ -1,13 +1,23 @@
 //! Pure. Message schemas: the wire layout of each field in each version, in enough detail for validation.
 //!
-//! `build.rs` generates the schemas of all of Kafka's APIs from the definitions in `crates/protocol/messages`. Those of
-//! gregor's internal RPCs are written by hand.
+//! `build.rs` generates the schemas of all of Kafka's APIs from the definitions in `crates/protocol/messages`. All of
+//! gregor's internal RPCs have the same two.
 
-mod internal;
-
-pub use internal::*;
+pub use self::{
+    INTERNAL as RAFT, INTERNAL as METADATA_FETCH, INTERNAL as BROKER_PROBE, INTERNAL as REPLICA_LOG_INFO,
+    INTERNAL as PRODUCER_SNAPSHOT, INTERNAL as BROKER_AUTHENTICATE,
+};
 
 include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
+
+/// The schemas of each RPC of [`crate::internal`], whose fields are in an opaque body.
+pub const INTERNAL: ApiSchemas = ApiSchemas::new(
+    &Schema { flexible_since: 0, fields: &[Field::new("body", FieldType::Bytes)] },
+    &Schema {
+        flexible_since: 0,
+        fields: &[Field::new("error_code", FieldType::Int16), Field::new("body", FieldType::Bytes)],
+    },
+);
 
 /// A sentinel that is greater than any real API version.
 pub const NEVER: i16 = i16::MAX;
@@ -87,7 +97,7 @@ pub enum FieldType {
 }
 
 impl Field {
-    const fn new(name: &'static str, kind: FieldType) -> Self {
+    pub(super) const fn new(name: &'static str, kind: FieldType) -> Self {
         Self { name, kind, since: 0, until: NEVER, nullable_since: NEVER, tag: None, holds_records: false }
     }
 
@@ -101,11 +111,6 @@ impl Field {
     pub const fn until(mut self, version: i16) -> Self {
         self.until = version;
         self
-    }
-
-    /// Makes the field nullable in all versions.
-    pub const fn nullable(self) -> Self {
-        self.nullable_since(0)
     }
 
     /// Makes the field nullable from `version` on.
@@ -130,41 +135,4 @@ impl Field {
     pub const fn is_in(&self, version: i16) -> bool {
         self.since <= version && version <= self.until
     }
-}
-
-/// Declares a field constructor for each primitive type that the hand-written schemas use.
-macro_rules! constructors {
-    ($($name:ident $kind:ident $doc:literal;)*) => {
-        $(
-            #[doc = $doc]
-            pub const fn $name(name: &'static str) -> Field {
-                Field::new(name, FieldType::$kind)
-            }
-        )*
-    };
-}
-
-constructors! {
-    int8 Int8 "A signed 8-bit integer field.";
-    int16 Int16 "A signed 16-bit integer field.";
-    int32 Int32 "A signed 32-bit integer field.";
-    int64 Int64 "A signed 64-bit integer field.";
-    uuid Uuid "A 16-byte UUID field.";
-    string String "A string field.";
-    bytes Bytes "A byte array field.";
-}
-
-/// An array field with elements of a primitive type.
-pub const fn array(name: &'static str, element: &'static FieldType) -> Field {
-    Field::new(name, FieldType::Array(element))
-}
-
-/// An array field with struct elements.
-pub const fn structs(name: &'static str, element: &'static [Field]) -> Field {
-    Field::new(name, FieldType::Structs(element))
-}
-
-/// A field that holds one nested struct.
-pub const fn nested(name: &'static str, fields: &'static [Field]) -> Field {
-    Field::new(name, FieldType::Struct(fields))
 }

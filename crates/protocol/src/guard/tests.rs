@@ -7,12 +7,19 @@ const LIMITS: MessageLimits = MessageLimits { total_elements_max: 8, tagged_fiel
 const EXAMPLE: Schema = Schema {
     flexible_since: 1,
     fields: &[
-        schema::string("name").nullable_since(1),
-        schema::bytes("blob").nullable(),
-        schema::array("numbers", &FieldType::Int32),
-        schema::structs("parts", &[schema::int16("id"), schema::array("names", &FieldType::String)]).since(1),
-        schema::nested("cursor", &[schema::int8("at")]).since(1).nullable(),
-        schema::int64("tagged").since(1).tagged(3),
+        Field::new("name", FieldType::String).nullable_since(1),
+        Field::new("blob", FieldType::Bytes).nullable_since(0),
+        Field::new("numbers", FieldType::Array(&FieldType::Int32)),
+        Field::new(
+            "parts",
+            FieldType::Structs(&[
+                Field::new("id", FieldType::Int16),
+                Field::new("names", FieldType::Array(&FieldType::String)),
+            ]),
+        )
+        .since(1),
+        Field::new("cursor", FieldType::Struct(&[Field::new("at", FieldType::Int8)])).since(1).nullable_since(0),
+        Field::new("tagged", FieldType::Int64).since(1).tagged(3),
     ],
 };
 
@@ -120,8 +127,14 @@ fn guard_visits_error_codes_at_every_level_but_no_other_numbers() {
     const RESPONSE: Schema = Schema {
         flexible_since: schema::NEVER,
         fields: &[
-            schema::int16("error_code"),
-            schema::structs("partitions", &[schema::int16("epoch"), schema::int16("partition_error_code")]),
+            Field::new("error_code", FieldType::Int16),
+            Field::new(
+                "partitions",
+                FieldType::Structs(&[
+                    Field::new("epoch", FieldType::Int16),
+                    Field::new("partition_error_code", FieldType::Int16),
+                ]),
+            ),
         ],
     };
     let (bytes, mut codes) = ([0, 0, 0, 0, 0, 2, 0, 9, 0, 3, 0, 9, 255, 255], Vec::new());

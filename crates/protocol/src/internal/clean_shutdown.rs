@@ -1,15 +1,14 @@
 //! Clean shutdown reporting in BrokerRegistration, including the logs that are corrupt despite the clean shutdown.
 
-use super::wire::{put_count, put_string, take_count, take_string};
 use crate::ids::{BrokerEpoch, PartitionIndex};
 use crate::messages::BrokerRegistrationRequest;
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
 
 /// The tag of the BrokerRegistration request field that holds a [`CleanShutdownProof`].
 const TAG: i32 = 20_000;
 
 /// Evidence that a broker's last shutdown was clean (KIP-966), with the partitions that have lost records since then.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CleanShutdownProof {
     /// The broker epoch at the time of the shutdown.
     pub broker_epoch: BrokerEpoch,
@@ -18,21 +17,15 @@ pub struct CleanShutdownProof {
 }
 
 impl CleanShutdownProof {
-    /// Adds the proof to a registration request. If any log is corrupt, `previous_broker_epoch` stays unknown;
-    /// otherwise a controller that ignores the tagged field would treat all logs as intact.
+    /// Adds the proof to a registration request. Kafka's `previous_broker_epoch` says that all logs are intact, so it
+    /// stays unknown if any is corrupt.
     pub fn add_to(&self, request: &mut BrokerRegistrationRequest) {
         if self.corrupt_logs.is_empty() {
             request.previous_broker_epoch = self.broker_epoch.0;
             return;
         }
-        let mut field = BytesMut::new();
-        field.put_i64(self.broker_epoch.0);
-        put_count(&mut field, self.corrupt_logs.len());
-        for (topic, partition) in &self.corrupt_logs {
-            put_string(&mut field, topic);
-            field.put_i32(partition.0);
-        }
-        request.unknown_tagged_fields.insert(TAG, field.freeze());
+        let field = postcard::to_stdvec(self).expect("writing to memory does not fail");
+        request.unknown_tagged_fields.insert(TAG, field.into());
     }
 
     /// Extracts the proof from a registration request. Returns `None` if the shutdown was unclean or the tagged field
@@ -43,16 +36,7 @@ impl CleanShutdownProof {
             return Some(Self { broker_epoch, corrupt_logs: Vec::new() })
                 .filter(|_| broker_epoch != BrokerEpoch::UNKNOWN);
         };
-        Self::parse(&mut field.clone()).ok()
-    }
-
-    fn parse(field: &mut Bytes) -> anyhow::Result<Self> {
-        let broker_epoch = BrokerEpoch(field.try_get_i64()?);
-        let mut corrupt_logs = Vec::new();
-        for _ in 0..take_count(field)? {
-            corrupt_logs.push((take_string(field)?, PartitionIndex(field.try_get_i32()?)));
-        }
-        Ok(Self { broker_epoch, corrupt_logs })
+        postcard::from_bytes(field).ok()
     }
 }
 
@@ -60,6 +44,7 @@ impl CleanShutdownProof {
 mod tests {
     use super::*;
     use crate::messages::{Decodable, Encodable};
+    use bytes::{Bytes, BytesMut};
 
     fn round_trip(proof: &CleanShutdownProof) -> BrokerRegistrationRequest {
         let mut request = BrokerRegistrationRequest::default();
@@ -78,7 +63,7 @@ mod tests {
             assert_eq!(
                 request.previous_broker_epoch == 42,
                 proof.corrupt_logs.is_empty(),
-                "a controller that ignores the tag must not treat corrupt logs as intact"
+                "the broker epoch alone says that all logs are intact"
             );
             assert_eq!(CleanShutdownProof::from_request(&request), Some(proof));
         }
@@ -88,7 +73,7 @@ mod tests {
     #[test]
     fn proof_is_ignored_when_malformed() {
         let mut request = BrokerRegistrationRequest::default();
-        request.unknown_tagged_fields.insert(TAG, Bytes::from_static(&[0; 5]));
+        request.unknown_tagged_fields.insert(TAG, Bytes::from_static(&[0, 5]));
         assert_eq!(CleanShutdownProof::from_request(&request), None);
     }
 }

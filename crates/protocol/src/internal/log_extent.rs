@@ -2,12 +2,13 @@
 //! records.
 
 use crate::ids::{LeaderEpoch, Offset};
+use serde::{Deserialize, Serialize};
 
 /// The maximum number of leader epochs in a [`LogExtent`]. The most recent ones are kept.
 pub const EPOCHS_MAX: usize = 16;
 
 /// A summary of a replica's log: its end offset, missing records and recent leader epochs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogExtent {
     /// The leader epoch of the last record, or `None` if the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
@@ -27,8 +28,12 @@ impl LogExtent {
     /// epoch. In that case, or if the epochs are equal, the end offsets less the missing offsets decide.
     pub fn is_more_complete_than(&self, other: &Self) -> bool {
         match (self.last_epoch, other.last_epoch) {
-            (Some(own), Some(others)) if own > others => self.missing <= self.offsets_beyond(other) + other.missing,
-            (Some(own), Some(others)) if own < others => other.missing > other.offsets_beyond(self) + self.missing,
+            (Some(own), Some(others)) if own > others => {
+                self.missing <= self.offsets_beyond(other).saturating_add(other.missing)
+            }
+            (Some(own), Some(others)) if own < others => {
+                other.missing > other.offsets_beyond(self).saturating_add(self.missing)
+            }
             _ => self.effective_end() > other.effective_end(),
         }
     }

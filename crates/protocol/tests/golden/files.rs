@@ -47,7 +47,7 @@ pub fn all() -> Vec<GoldenFrame> {
         let text = fs::read_to_string(&file).expect("the file is readable");
         found.extend(text.lines().map(|line| golden(&source, line)));
     }
-    for api in API_TABLE.iter().filter(|api| api.key.0 < 20_000) {
+    for api in API_TABLE.iter().filter(|api| !api.is_internal()) {
         for version in api.min..=api.max {
             for direction in [Direction::Request, Direction::Response] {
                 if !found.iter().any(|file| (file.key, file.version, file.direction) == (api.key.0, version, direction))
