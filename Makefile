@@ -118,7 +118,7 @@ $(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
 interop: server $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java'
 	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)'
 
-upgrade-test: release ## Upgrade a cluster from an earlier version under load, and roll it back; FROM=commit
+upgrade-test: release ## Upgrade a cluster under load, and roll it back; FROM=commit starts from an earlier build
 	tests/interop/upgrade
 
 deb: release simulator ## Build a Debian package with gregor and gregor-sim, in target/

@@ -18,14 +18,14 @@ pub struct InterBrokerClient {
 }
 
 impl InterBrokerClient {
-    /// Returns the address of `receiver` and the options for connecting to it, or `None` if it has registered no
-    /// inter-broker listener. `purpose` is the suffix of the client id.
+    /// Returns the address of `receiver` and the options for connecting to it, or `None` if the image lacks its
+    /// inter-broker listener or the cluster secret. `purpose` is the suffix of the client id.
     ///
     /// # Panics
     /// If the receiver would not take the client id for a broker's.
     pub fn route(&self, image: &Image, receiver: BrokerId, purpose: &str) -> Option<(String, ConnectionOptions)> {
-        let secret = image.security.cluster_secret;
-        let address = image.broker(receiver)?.node_listener(&self.listener, secret.is_some())?.address();
+        let secret = image.security.cluster_secret?;
+        let address = image.broker(receiver)?.listener(&self.listener)?.address();
         let client_id = format!("broker-{}-{purpose}", self.local);
         assert!(is_node_client_id(&client_id), "{client_id} does not select the inter-broker plane");
         let broker = Some(BrokerIdentity { broker_id: self.local, receiver, secret });

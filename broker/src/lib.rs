@@ -40,8 +40,8 @@ use inter_broker::InterBrokerClient;
 use lifecycle::{BrokerLifecycle, RegistrationInfo};
 use metadata::config::PropertyOrigin;
 use metadata::delta::MetadataChanges;
-use metadata::image::{Image, SOLE_LISTENER, supported_features, supported_metadata_versions};
-use metadata::record::{Endpoint, FeatureRange, SecurityProtocol};
+use metadata::image::{Image, supported_features, supported_metadata_versions};
+use metadata::record::{Endpoint, FeatureRange};
 use metadata_cache::MetadataSource;
 use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset};
 use replica_manager::{LoadedReplicas, ReplicaManager, ReplicaManagerConfig};
@@ -104,8 +104,6 @@ pub enum BrokerError {
 struct BrokerNetwork {
     /// Serves clients, other brokers and the controllers.
     inter_broker: BoundListener,
-    /// See [`ListenerRole::Interim`].
-    interim: Option<BoundListener>,
     /// Serve only clients.
     others: Vec<BoundListener>,
     security: NodeSecurity,
@@ -117,7 +115,7 @@ struct BrokerNetwork {
 struct PendingListeners {
     server: Arc<SocketServer>,
     /// Waits for current metadata, if that can revoke its trust.
-    inter_broker: Vec<BoundListener>,
+    inter_broker: Option<BoundListener>,
     /// Wait until the broker is unfenced.
     clients: Vec<BoundListener>,
 }
@@ -171,7 +169,7 @@ impl Broker {
     ) -> Self {
         let LoadedReplicas { partitions, previous_broker_epoch, corrupt_logs: corrupt, channels } = loaded;
         let mut registration = registration(&config, incarnation_id, network.endpoints(), &partitions);
-        let BrokerNetwork { inter_broker, interim, others, security, brokers, controller_login: login } = network;
+        let BrokerNetwork { inter_broker, others, security, brokers, controller_login: login } = network;
         let unused_proof = previous_broker_epoch.filter(|_| corrupt.is_empty());
         registration.corrupt_logs = corrupt;
         let fetching = fetcher_config(&config, brokers.clone());
@@ -191,9 +189,10 @@ impl Broker {
         let (serve_clients, serving) = watch::channel(false);
         let server = Arc::new(server::create(&services, serving.clone()));
         let listeners: Vec<String> = [&inter_broker].into_iter().chain(&others).map(ToString::to_string).collect();
-        let (held, early): (Vec<_>, Vec<_>) =
-            [inter_broker].into_iter().chain(interim).partition(BoundListener::has_revocable_trust);
-        early.into_iter().for_each(|listener| listener.serve(&server, &services));
+        let mut held = Some(inter_broker);
+        if let Some(listener) = held.take_if(|listener| !listener.has_revocable_trust()) {
+            listener.serve(&server);
+        }
         let pending = PendingListeners { server: server.clone(), inter_broker: held, clients: others };
         let ((stop_tasks, stop), (_stop_monitor, monitoring)) = (shutdown(), shutdown());
         task::spawn_critical("log-directory-monitor", partitions.clone().monitor_directories(monitoring));
@@ -349,34 +348,25 @@ impl Broker {
 impl BrokerNetwork {
     async fn bind(config: &BrokerConfig) -> Result<Self, BrokerError> {
         let (name, mut security) = (config.inter_broker_listener.clone(), NodeSecurity::new(config.properties.clone()));
-        let (mut inter_broker, mut interim, mut others) = (None, None, Vec::new());
+        let (mut inter_broker, mut others) = (None, Vec::new());
         for listener in &config.listeners {
             let secured = security.add_listener(&listener.name).await?;
-            if listener.name != name {
+            if listener.name == name {
+                inter_broker = Some(bind(listener, ListenerRole::Shared, secured).await?);
+            } else {
                 others.push(bind(listener, ListenerRole::Clients, secured).await?);
-                continue;
-            }
-            inter_broker = Some(bind(listener, ListenerRole::Shared, secured.clone()).await?);
-            if config.listeners.len() == 1 && secured.protocol == SecurityProtocol::Plaintext {
-                let host = listener.bind.rsplit_once(':').map_or(listener.bind.as_str(), |(host, _)| host);
-                let ephemeral = ListenerConfig { bind: format!("{host}:0"), advertised_port: 0, ..listener.clone() };
-                interim = Some(bind(&ephemeral, ListenerRole::Interim, secured).await?);
             }
         }
         let inter_broker = inter_broker.ok_or_else(|| BrokerError::NoInterBrokerListener(name.clone()))?;
         let login = security.add_broker_login(&name).await?;
         let brokers = InterBrokerClient { local: config.node_id, security: login, listener: name };
         let controller_login = security.add_controller_login().await?;
-        Ok(Self { inter_broker, interim, others, security, brokers, controller_login })
+        Ok(Self { inter_broker, others, security, brokers, controller_login })
     }
 
     /// Returns the endpoints to register. The first has the name of the inter-broker listener.
     fn endpoints(&self) -> Vec<Endpoint> {
-        let shared = self.inter_broker.endpoint().clone();
-        match &self.interim {
-            Some(interim) => vec![interim.endpoint().clone(), Endpoint { name: SOLE_LISTENER.to_owned(), ..shared }],
-            None => [shared].into_iter().chain(self.others.iter().map(|other| other.endpoint().clone())).collect(),
-        }
+        [&self.inter_broker].into_iter().chain(&self.others).map(|listener| listener.endpoint().clone()).collect()
     }
 }
 
@@ -491,7 +481,9 @@ async fn serve_when_unfenced(
         let broker_epoch = lifecycle.registered().await;
         metadata.wait_until(far_future, |image| image.offset() > MetadataOffset(broker_epoch.0)).await;
         security.restore(&metadata.image()).await?;
-        inter_broker.into_iter().for_each(|listener| listener.serve(&server, &services));
+        if let Some(listener) = inter_broker {
+            listener.serve(&server);
+        }
         lifecycle.set_ready();
         metadata.wait_until(far_future, |image| image.is_active(node_id)).await;
         Ok::<_, BrokerFailure>(())
@@ -504,7 +496,7 @@ async fn serve_when_unfenced(
         failure.send_replace(Some(error));
         return;
     }
-    clients.into_iter().for_each(|listener| listener.serve(&server, &services));
+    clients.into_iter().for_each(|listener| listener.serve(&server));
     serving.send_replace(true);
     tracing::info!(%node_id, "broker unfenced: serving clients");
     if security.needs_refresh() {

@@ -24,11 +24,11 @@ use requests::{
     context::{ConnectionInfo, HandlerResult, RequestContext},
     quotas::QuotaManager,
     server::{
-        BrokerProof, Handshake, HandshakeError, ListenerRole, RequestHandler, ServerLimits, ServerListener,
-        ServerOptions, SocketServer,
+        Handshake, HandshakeError, ListenerRole, RequestHandler, ServerLimits, ServerListener, ServerOptions,
+        SocketServer,
     },
 };
-use runtime::{net::Listener, sync::watch, time};
+use runtime::{net::Listener, sync::watch};
 use security::ListenerSecurity;
 use std::{fmt, io, sync::Arc, time::Duration};
 
@@ -91,16 +91,9 @@ impl BoundListener {
         self.listener.security.has_revocable_trust()
     }
 
-    /// Starts accepting connections. The interim listener closes once the cluster has a secret.
-    pub(crate) fn serve(self, server: &SocketServer, services: &Services) {
-        if self.listener.role != ListenerRole::Interim {
-            return server.serve(self.listener);
-        }
-        let (metadata, far_future) = (services.metadata.clone(), time::now() + Duration::from_secs(u32::MAX.into()));
-        let obsolete = async move {
-            metadata.wait_until(far_future, |image| image.security.cluster_secret.is_some()).await;
-        };
-        server.serve_until(self.listener, Box::pin(obsolete));
+    /// Starts accepting connections.
+    pub(crate) fn serve(self, server: &SocketServer) {
+        server.serve(self.listener);
     }
 }
 
@@ -152,8 +145,7 @@ impl RequestHandler for BrokerHandler {
         &'a self,
         handshake: &'a mut Handshake,
         info: &'a Arc<ConnectionInfo>,
-        role: ListenerRole,
-    ) -> BoxFuture<'a, Result<BrokerProof, HandshakeError>> {
-        Box::pin(proof::receive(self, handshake, info, role))
+    ) -> BoxFuture<'a, Result<(), HandshakeError>> {
+        Box::pin(proof::receive(self, handshake, info))
     }
 }

@@ -6,7 +6,6 @@ mod admission;
 pub mod applied;
 mod background;
 mod backoff;
-mod codec;
 mod configuration;
 mod contact;
 mod description;
@@ -25,7 +24,6 @@ use crate::control::operations::ControllerFeatures;
 use admission::{Participation, VoterSet};
 use applied::AppliedMetadata;
 use bytes::Bytes;
-use codec::HasMemberships;
 use contact::LeaderContact;
 use log_store::{LogOwner, LogStore};
 use network::{PeerOptions, SnapshotMessage};
@@ -380,7 +378,7 @@ impl Raft {
             RaftMessageType::PreVote => response(self.raft.pre_vote(self.admit_candidate(&body).await?).await),
             RaftMessageType::AppendEntries => {
                 self.require(|participation| participation != Participation::Discovering)?;
-                let request: AppendEntriesRequest<RaftTypes> = decode_with_members(&body)?;
+                let request: AppendEntriesRequest<RaftTypes> = decode(&body)?;
                 let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
                 self.voter.check_entries(&request.vote, ids).map_err(diverged)?;
                 response(self.append_entries(request).await)
@@ -391,7 +389,7 @@ impl Raft {
             }
             RaftMessageType::Snapshot => {
                 self.require(|participation| participation != Participation::Discovering)?;
-                let SnapshotMessage { vote, meta, image } = decode_with_members(&body)?;
+                let SnapshotMessage { vote, meta, image } = decode(&body)?;
                 self.voter.check_entries(&vote, meta.last_log_id.into_iter()).map_err(diverged)?;
                 response(self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: image.0 }).await)
             }
@@ -520,10 +518,6 @@ fn override_voters(log: &LogStore, machine: &StateMachine, quorum: &QuorumConfig
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorCode> {
     postcard::from_bytes(body).map_err(undecodable)
-}
-
-fn decode_with_members<T: HasMemberships>(body: &[u8]) -> Result<T, ErrorCode> {
-    codec::decode(body).map_err(undecodable)
 }
 
 fn undecodable(error: postcard::Error) -> ErrorCode {

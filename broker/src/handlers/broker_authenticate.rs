@@ -23,8 +23,6 @@ pub(crate) struct BrokerChallenge(Option<[u8; CHALLENGE_BYTES]>);
 pub(crate) enum ChallengeOutcome {
     Challenged([u8; CHALLENGE_BYTES]),
     Proven,
-    /// The cluster has no secret yet.
-    Waived,
     Rejected(&'static str),
 }
 
@@ -58,7 +56,7 @@ impl ChallengeOutcome {
     pub(crate) fn response(&self) -> BrokerAuthenticateResponse {
         let (error, challenge) = match self {
             Self::Challenged(challenge) => (ErrorCode::None, Bytes::copy_from_slice(challenge)),
-            Self::Proven | Self::Waived => (ErrorCode::None, Bytes::new()),
+            Self::Proven => (ErrorCode::None, Bytes::new()),
             Self::Rejected(_) => (ErrorCode::ClusterAuthorizationFailed, Bytes::new()),
         };
         BrokerAuthenticateResponse { error_code: error.code(), challenge }

@@ -98,7 +98,7 @@ fn find<'a>(view: ClusterView<'a>, key_type: i8, key: &str) -> Result<(BrokerId,
         _ => return Err(ErrorCode::InvalidRequest),
     };
     let leader = leader.filter(|leader| view.is_alive(*leader)).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let broker = view.image.broker(leader).and_then(|broker| broker.client_listener(view.listener));
+    let broker = view.image.broker(leader).and_then(|broker| broker.listener(view.listener));
     broker.map(|endpoint| (leader, endpoint)).ok_or(ErrorCode::CoordinatorNotAvailable)
 }
 

@@ -26,7 +26,7 @@ pub(super) struct ClusterView<'a> {
 impl<'a> ClusterView<'a> {
     /// Returns every registered broker that has this listener, fenced or not, with the listener's endpoint.
     pub fn brokers(self) -> impl Iterator<Item = (BrokerId, &'a BrokerImage, &'a Endpoint)> {
-        self.image.brokers().filter_map(move |(id, broker)| Some((id, broker, broker.client_listener(self.listener)?)))
+        self.image.brokers().filter_map(move |(id, broker)| Some((id, broker, broker.listener(self.listener)?)))
     }
 
     /// Like [`Self::brokers`], but without the fenced brokers.
@@ -36,9 +36,7 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether clients of this listener can reach the broker.
     pub fn is_alive(self, broker_id: BrokerId) -> bool {
-        self.image
-            .broker(broker_id)
-            .is_some_and(|broker| !broker.fenced && broker.client_listener(self.listener).is_some())
+        self.image.broker(broker_id).is_some_and(|broker| !broker.fenced && broker.listener(self.listener).is_some())
     }
 
     /// Returns the controller id to report to clients. With KRaft any live broker will do, because each one forwards

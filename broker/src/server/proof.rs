@@ -3,28 +3,26 @@
 
 use super::BrokerHandler;
 use crate::handlers::{self, BrokerChallenge, ChallengeOutcome};
-use metadata::{image::SECURITY_SINCE, record::SecurityProtocol};
+use metadata::record::SecurityProtocol;
 use protocol::{
     api::{API_VERSIONS, BROKER_AUTHENTICATE, BROKER_PROBE, Plane},
     frame::{RequestHead, decode_body, encode_unsupported_api_versions},
 };
 use requests::{
     context::{ConnectionInfo, HandlerResult, RequestContext},
-    server::{BrokerProof, HANDSHAKE_TIMEOUT, Handshake, HandshakeError, ListenerRole},
+    server::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError},
 };
 use runtime::time;
 use std::sync::Arc;
 
-/// Serves a node until it has proven the cluster secret, or needs no proof.
+/// Serves a node until it has proven the cluster secret.
 pub(super) async fn receive(
     broker: &BrokerHandler,
     handshake: &mut Handshake,
     info: &Arc<ConnectionInfo>,
-    role: ListenerRole,
-) -> Result<BrokerProof, HandshakeError> {
+) -> Result<(), HandshakeError> {
     let (services, mut challenge) = (&broker.services, BrokerChallenge::default());
     let protocol = handshake.listener().protocol;
-    let needs_no_proof = || needs_no_proof(broker, info, role, protocol);
     let context = |head: &RequestHead| {
         RequestContext::new(info.clone(), head, None, time::now() + HANDSHAKE_TIMEOUT, services.metadata.security())
     };
@@ -47,43 +45,17 @@ pub(super) async fn receive(
             }
         } else if key == BROKER_AUTHENTICATE {
             let head = handshake.next_request(Plane::InterBroker).await?;
-            let outcome = match needs_no_proof() {
-                true => ChallengeOutcome::Waived,
-                false => challenge.step(&services.metadata.image(), services.config.node_id, &decode_body(&head)?),
-            };
+            let outcome = challenge.step(&services.metadata.image(), services.config.node_id, &decode_body(&head)?);
             handshake.respond(context(&head).respond(&outcome.response())).await?;
             match outcome {
                 ChallengeOutcome::Challenged(_) => {}
-                ChallengeOutcome::Proven => return Ok(BrokerProof::Proven),
-                ChallengeOutcome::Waived => return Ok(BrokerProof::Waived),
+                ChallengeOutcome::Proven => return Ok(()),
                 ChallengeOutcome::Rejected(reason) => return Err(reject(info, reason)),
             }
-        } else if needs_no_proof() {
-            return Ok(BrokerProof::Waived);
         } else {
             return Err(reject(info, "the sender has not proven the cluster secret"));
         }
     }
-}
-
-/// Until the cluster finalizes the level that has a secret, brokers of older builds must be able to replicate. They use
-/// the interim port, or an inter-broker listener that they expect clients not to reach.
-fn needs_no_proof(
-    broker: &BrokerHandler,
-    info: &ConnectionInfo,
-    role: ListenerRole,
-    protocol: SecurityProtocol,
-) -> bool {
-    let image = broker.services.metadata.image();
-    // A broker that still replays the metadata log passes through the old levels.
-    let is_current = *broker.is_serving.borrow();
-    let is_trusted = match protocol {
-        SecurityProtocol::Plaintext => role == ListenerRole::Interim || broker.services.config.listeners.len() > 1,
-        SecurityProtocol::Ssl | SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => {
-            info.has_cluster_action(&image.security)
-        }
-    };
-    is_current && is_trusted && image.features.metadata_version() < SECURITY_SINCE
 }
 
 fn reject(info: &ConnectionInfo, reason: &'static str) -> HandshakeError {

@@ -54,9 +54,8 @@ type QueuedCall<C> = (C, oneshot::Sender<<C as BatchedCall>::Result>);
 /// its calls, so those for different partitions share no request and no connection.
 pub(super) type Destination = (BrokerId, Option<PartitionIndex>);
 
-/// The queue of the task that serves a destination during one registration of its broker, with the broker epoch
-/// and whether the task has the cluster secret.
-type CallQueue<C> = ((BrokerEpoch, bool), mpsc::UnboundedSender<QueuedCall<C>>);
+/// The queue of the task that serves a destination during one registration of its broker, with the broker epoch.
+type CallQueue<C> = (BrokerEpoch, mpsc::UnboundedSender<QueuedCall<C>>);
 
 /// Sends calls of one type to the inter-broker listeners of other brokers.
 pub(super) struct BrokerChannel<C: BatchedCall> {
@@ -79,10 +78,10 @@ impl<C: BatchedCall> BrokerChannel<C> {
     }
 
     fn enqueue(&self, image: &Image, destination: Destination, mut call: QueuedCall<C>) -> Option<()> {
-        let generation = (image.broker(destination.0)?.epoch, image.security.cluster_secret.is_some());
+        let broker_epoch = image.broker(destination.0)?.epoch;
         let mut destinations = self.destinations.lock();
         // A restarted broker may have another address, and never closed the connections of a host that lost power.
-        if let Some((_, queue)) = destinations.get(&destination).filter(|(known, _)| *known >= generation) {
+        if let Some((_, queue)) = destinations.get(&destination).filter(|(known, _)| *known >= broker_epoch) {
             match queue.send(call) {
                 Ok(()) => return Some(()),
                 Err(closed) => call = closed.0,
@@ -91,7 +90,7 @@ impl<C: BatchedCall> BrokerChannel<C> {
         let (address, options) = self.brokers.route(image, destination.0, self.purpose)?;
         let (queue, calls) = mpsc::unbounded_channel();
         queue.send(call).ok()?;
-        destinations.insert(destination, (generation, queue));
+        destinations.insert(destination, (broker_epoch, queue));
         drop(destinations);
         let options = ConnectionOptions { connect_timeout: TIMEOUT, request_timeout: TIMEOUT, ..options };
         task::spawn("transaction-channel", send_calls(address, options, calls));

@@ -126,14 +126,6 @@ fn member_without_create_permission_joins_group_and_regex_matches_only_visible_t
 }
 
 #[test]
-fn controller_stores_no_acl_below_its_metadata_version() {
-    run(4, || async {
-        let (_cluster, admin) = start(1, &[("gregor.metadata.version.max", "30")]).await;
-        assert_eq!(create(&admin, vec![acl(Read, ResourceType::Topic, "a")]).await, [ErrorCode::UnsupportedVersion]);
-    });
-}
-
-#[test]
 fn waiting_fetch_gets_no_record_that_was_written_after_its_acl_was_removed() {
     run(5, || async {
         let (_cluster, admin) = start(1, &[]).await;

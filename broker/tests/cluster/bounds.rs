@@ -87,7 +87,7 @@ impl Subject {
         let cluster = Cluster::start_with(1, &[CONFIGS, ONLY_NODES].concat());
         cluster.await_brokers().await;
         coordinator(1, "offsets", None).await;
-        let (secret, records) = (Cluster::secret().await.unwrap(), batch(&["a"]));
+        let (secret, records) = (Cluster::secret().await, batch(&["a"]));
         let (topic_id, producer, violations) = Default::default();
         let mut subject = Self { cluster, secret, has_rights: true, records, topic_id, producer, log, violations };
         subject.restore().await;

@@ -61,7 +61,7 @@ fn leader_serves_follower_fetch_only_after_proof_of_cluster_secret() {
         assert_eq!(error_codes(&as_client), [ErrorCode::TopicAuthorizationFailed]);
         assert!(pose_as_follower(&Cluster::inter_broker_address(at)).await.call_at(12, &fetch).await.is_err());
         let secret = Cluster::secret().await;
-        for (from, secret) in [(1, None), (1, Some(ClusterSecret([0; 32]))), (7, secret)] {
+        for (from, secret) in [(1, ClusterSecret([0; 32])), (7, secret)] {
             assert!(Cluster::connect_as(from, at, secret).await.is_err(), "broker {from}");
         }
         // The request has no broker epoch, which the leader checks only after the authorization.
@@ -71,7 +71,7 @@ fn leader_serves_follower_fetch_only_after_proof_of_cluster_secret() {
 }
 
 #[test]
-fn upgrade_trusts_unproven_broker_only_off_sole_client_port_and_until_finalized() {
+fn leader_refuses_unproven_broker_and_replicates_before_and_after_upgrade() {
     for has_one_listener in [false, true] {
         run(3, move || async move {
             let (limit, lifted) = ([("gregor.metadata.version.max", "30")], [("gregor.metadata.version.max", "31")]);
@@ -89,16 +89,15 @@ fn upgrade_trusts_unproven_broker_only_off_sole_client_port_and_until_finalized(
             let admin = Cluster::connect(1).await;
             let (to_leader, at) = (connect_to_leader(&admin, "orders").await, leader(&admin, "orders", 0).await);
             let address = if has_one_listener { Cluster::address(at) } else { Cluster::inter_broker_address(at) };
-            let (unproven, fetch) = (pose_as_follower(&address).await, follower_fetch(TopicId::ZERO, at));
-            assert_eq!(unproven.call_at(12, &fetch).await.is_err(), has_one_listener);
+            let fetch = follower_fetch(TopicId::ZERO, at);
+            assert!(pose_as_follower(&address).await.call_at(12, &fetch).await.is_err());
             assert_eq!(produce(&to_leader, "orders", 0, batch(&["a"]), -1).await.error_code, 0);
-            assert_eq!(Cluster::secret().await, None);
 
             let update = FeatureUpdateKey::default().with_feature(text("metadata.version")).with_max_version_level(31);
             let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
             assert_eq!(error_codes(&admin.call(&request).await.unwrap()), []);
             time::sleep(Duration::from_secs(1)).await;
-            assert!(unproven.call_at(12, &fetch).await.is_err());
+            assert!(pose_as_follower(&address).await.call_at(12, &fetch).await.is_err());
             assert_eq!(produce(&to_leader, "orders", 0, batch(&["b"]), -1).await.error_code, 0);
         });
     }

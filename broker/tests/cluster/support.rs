@@ -263,7 +263,7 @@ impl Cluster {
     }
 
     /// Returns the cluster secret, as a broker obtains it.
-    pub async fn secret() -> Option<ClusterSecret> {
+    pub async fn secret() -> ClusterSecret {
         let fetch = MetadataFetchRequest {
             cluster_id: CLUSTER.to_owned(),
             broker_id: BrokerId(1),
@@ -277,11 +277,11 @@ impl Cluster {
             Record::ClusterSecret { secret } => Some(secret),
             _ => None,
         });
-        in_records.or_else(|| Image::decode(&response.snapshot?.1).unwrap().security.cluster_secret)
+        in_records.or_else(|| Image::decode(&response.snapshot?.1).unwrap().security.cluster_secret).unwrap()
     }
 
     /// Connects to a node's inter-broker listener as a follower on broker `from`.
-    pub async fn connect_as(from: i32, id: i32, secret: Option<ClusterSecret>) -> Result<Connection, ClientError> {
+    pub async fn connect_as(from: i32, id: i32, secret: ClusterSecret) -> Result<Connection, ClientError> {
         let broker = Some(BrokerIdentity { broker_id: BrokerId(from), receiver: BrokerId(id), secret });
         let options =
             ConnectionOptions { client_id: format!("broker-{from}-fetcher-{id}"), broker, ..Default::default() };

@@ -49,8 +49,7 @@ pub(super) async fn open<'a>(
         })?;
         wire.session_lifetime = Box::pin(sasl::authenticate(&mut wire, address, login, start, version)).await?;
     }
-    // A build without this API accepts brokers without a proof.
-    if let Some(identity) = options.broker.filter(|_| wire.versions.contains_key(&BrokerAuthenticateRequest::KEY)) {
+    if let Some(identity) = options.broker {
         wire.prove(identity).await?;
     }
     Ok(wire)
@@ -129,11 +128,9 @@ impl RawConnection<'_> {
         &mut self,
         BrokerIdentity { broker_id, receiver, secret }: BrokerIdentity,
     ) -> Result<(), ClientError> {
-        let mut response = self.call(0, &BrokerAuthenticateRequest { broker_id, proof: Bytes::new() }).await?;
-        if let Some(secret) = secret.filter(|_| !response.challenge.is_empty()) {
-            let proof = security::cluster_secret::prove(&secret, broker_id, receiver, &response.challenge).into();
-            response = self.call(0, &BrokerAuthenticateRequest { broker_id, proof }).await?;
-        }
+        let challenge = self.call(0, &BrokerAuthenticateRequest { broker_id, proof: Bytes::new() }).await?.challenge;
+        let proof = security::cluster_secret::prove(&secret, broker_id, receiver, &challenge).into();
+        let response = self.call(0, &BrokerAuthenticateRequest { broker_id, proof }).await?;
         if response.error_code == ErrorCode::None.code() && response.challenge.is_empty() {
             return Ok(());
         }

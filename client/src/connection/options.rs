@@ -32,8 +32,8 @@ pub struct BrokerIdentity {
     pub broker_id: BrokerId,
     /// The broker that it connects to.
     pub receiver: BrokerId,
-    /// `None` if the cluster's `metadata.version` predates the secret.
-    pub secret: Option<ClusterSecret>,
+    /// The key that it proves to know.
+    pub secret: ClusterSecret,
 }
 
 impl Default for ConnectionOptions {

@@ -27,7 +27,7 @@ fn check_request(draft: &MetadataDraft<'_>, elements: usize, bytes: usize) -> Re
     if !Authorizer::new(draft.properties()).is_enabled() {
         return Err((ErrorCode::SecurityDisabled, "No Authorizer is configured.".to_owned()));
     }
-    check_security_request(draft, elements, bytes)
+    check_security_request(elements, bytes)
 }
 
 /// Creates each valid ACL. One that exists is no error.

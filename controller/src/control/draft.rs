@@ -47,16 +47,14 @@ impl<'a> MetadataDraft<'a> {
         ElectionConfig::resolve(self.image(), self.properties, topic)
     }
 
-    /// Returns whether the finalized `metadata.version` supports the record, so that every node can apply it.
-    pub fn allows(&self, record: &Record) -> bool {
-        let is_finalized = record.metadata_version() <= self.image().features.metadata_version()
-            || matches!(record, Record::FeatureLevel { .. });
-        runtime::mutated!("record-before-its-version", is_finalized, true)
-    }
-
     /// Appends a record and applies it to the draft's image.
+    ///
+    /// # Panics
+    /// If the finalized `metadata.version` lacks the record, so that some node could not apply it (KIP-778).
     pub fn push(&mut self, record: Record) {
-        assert!(self.allows(&record), "{} needs metadata.version {}", record.name(), record.metadata_version());
+        let (needed, finalized) = (record.metadata_version(), self.image().features.metadata_version());
+        let is_allowed = needed <= finalized || matches!(record, Record::FeatureLevel { .. });
+        assert!(is_allowed, "{} needs metadata.version {needed}, not {finalized}", record.name());
         self.delta.apply(&record);
         self.records.push(record);
     }

@@ -1,12 +1,11 @@
 //! Pure. UpdateFeatures: the cluster's finalized feature levels (`FeatureControlManager.updateFeatures`, KIP-584,
 //! KIP-778).
 
-use super::ControllerState;
 use super::configs::ApiError;
 use super::draft::MetadataDraft;
 use super::operations::ControllerFeatures;
 use metadata::image::{
-    FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, SECURITY_SINCE, supported_features, supported_metadata_versions,
+    FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, supported_features, supported_metadata_versions,
 };
 use metadata::record::{FeatureRange, Record};
 use protocol::error_code::ErrorCode;
@@ -40,22 +39,17 @@ pub(super) fn record_term(draft: &mut MetadataDraft<'_>, term_id: Option<TermId>
     }
 }
 
-/// Creates the cluster secret, as soon as `metadata.version` supports the record.
+/// Creates the cluster secret once.
 #[instrumentation::mutate]
 pub(super) fn record_secret(draft: &mut MetadataDraft<'_>, secret: Option<ClusterSecret>) {
-    let new = secret.filter(|_| draft.image().security.cluster_secret.is_none());
-    if let Some(record) = new.map(|secret| Record::ClusterSecret { secret }).filter(|record| draft.allows(record)) {
-        draft.push(record);
+    if let Some(secret) = secret.filter(|_| draft.image().security.cluster_secret.is_none()) {
+        draft.push(Record::ClusterSecret { secret });
     }
 }
 
-/// Checks that the cluster can store ACLs, quotas and users, and that a request for them fits one decision.
+/// Checks that a request for ACLs, quotas or users fits one decision.
 #[instrumentation::mutate]
-pub(super) fn check_security_request(draft: &MetadataDraft<'_>, elements: usize, bytes: usize) -> Result<(), ApiError> {
-    if draft.image().features.metadata_version() < SECURITY_SINCE {
-        let why = format!("This needs metadata.version {SECURITY_SINCE}: run gregor cluster upgrade");
-        return Err((ErrorCode::UnsupportedVersion, why));
-    }
+pub(super) fn check_security_request(elements: usize, bytes: usize) -> Result<(), ApiError> {
     if elements > SECURITY_ELEMENTS_MAX || bytes > SECURITY_BYTES_MAX {
         let why = format!(
             "The request has more than {SECURITY_ELEMENTS_MAX} elements or {SECURITY_BYTES_MAX} bytes: split it"
@@ -75,7 +69,6 @@ pub(super) fn update(
     request: &UpdateFeaturesRequest,
     version: i16,
     controllers: &ControllerVersions,
-    control: &ControllerState,
 ) -> UpdateFeaturesResponse {
     for update in &request.feature_updates {
         if let Err((code, why)) = update_one(draft, update, controllers) {
@@ -86,7 +79,6 @@ pub(super) fn update(
                 .with_error_message(Some(error_message::truncated(&message)));
         }
     }
-    record_secret(draft, control.secret);
     draft.discard_if(request.validate_only);
     let results = match version {
         ONE_RESULT_SINCE.. => Vec::new(),
@@ -130,7 +122,7 @@ fn update_one(
     for (id, broker) in draft.image().brokers() {
         let range = broker.features.get(name).map_or((0, 0), |range| (range.min, range.max));
         match range {
-            (min, max) if (min..=max).contains(&level) => {}
+            (min, max) if runtime::mutated!("finalize-before-upgrade", (min..=max).contains(&level), true) => {}
             (_, 0) => return reject(&format!("Broker {id} does not support this feature.")),
             (min, max) => return reject(&format!("Broker {id} only supports versions {min}-{max}")),
         }
@@ -168,7 +160,8 @@ fn objection(id: BrokerId, features: Option<ControllerFeatures>, name: &str, lev
         // A controller of any build can store the level of another feature.
         _ => return None,
     };
-    (!range.contains(level)).then(|| format!("Controller {id} only supports versions {range}"))
+    runtime::mutated!("finalize-before-upgrade", !range.contains(level), false)
+        .then(|| format!("Controller {id} only supports versions {range}"))
 }
 
 #[cfg(test)]
@@ -213,10 +206,9 @@ mod tests {
     }
 
     #[test]
-    fn upgraded_controller_writes_new_records_only_after_every_node_supports_their_level() {
+    fn upgraded_controller_finalizes_level_only_after_every_node_supports_it() {
         let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", "30")], 1);
         fixture.fail_over(&[]);
-        fixture.control.secret = Some(ClusterSecret([7; 32]));
         fixture.decide(Bootstrap);
         assert_eq!((fixture.image.features.metadata_version(), fixture.records.len()), (30, 0));
         let mut upgrade = |other: Option<FeatureRange>| {
@@ -229,7 +221,7 @@ mod tests {
             upgrade(Some(FeatureRange { min: 30, max: 30 })).1.ends_with("Controller 9 only supports versions 30-30")
         );
         assert_eq!(upgrade(Some(METADATA_VERSION_RANGE)).0, ErrorCode::None);
-        assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["FeatureLevel", "ClusterSecret"]);
+        assert_eq!(fixture.records.iter().map(Record::name).collect::<Vec<_>>(), ["FeatureLevel"]);
     }
 
     #[test]
@@ -316,10 +308,11 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_records_term_once() {
-        let mut fixture = Fixture::new(&[]);
+    fn bootstrap_records_term_and_secret_once() {
+        let (mut fixture, secret) = (Fixture::new(&[]), ClusterSecret([7; 32]));
         fixture.control.begin_term(TermId(7));
-        for records in [vec![Record::LeaderChange { term_id: TermId(7) }], vec![]] {
+        fixture.control.secret = Some(secret);
+        for records in [vec![Record::LeaderChange { term_id: TermId(7) }, Record::ClusterSecret { secret }], vec![]] {
             fixture.decide(Bootstrap);
             assert_eq!(fixture.records, records);
         }

@@ -20,7 +20,7 @@ pub(super) fn alter(
     draft: &mut MetadataDraft<'_>,
     request: &AlterClientQuotasRequest,
 ) -> Result<AlterClientQuotasResponse, ApiError> {
-    check_security_request(draft, request.entries.len(), size(request, 1))?;
+    check_security_request(request.entries.len(), size(request, 1))?;
     let mut seen = BTreeSet::new();
     let entries = request.entries.iter().map(|entry| match alter_entity(draft, entry, &mut seen) {
         Ok(()) => quota_result(entry),

@@ -27,7 +27,7 @@ pub(super) fn alter(
     draft: &mut MetadataDraft<'_>,
     request: &AlterUserScramCredentialsRequest,
 ) -> Result<AlterUserScramCredentialsResponse, ApiError> {
-    check_security_request(draft, request.deletions.len() + request.upsertions.len(), size(request, 0))?;
+    check_security_request(request.deletions.len() + request.upsertions.len(), size(request, 0))?;
     let mut by_user: BTreeMap<&StrBytes, Vec<CredentialChange<'_>>> = BTreeMap::new();
     for deletion in &request.deletions {
         by_user.entry(&deletion.name).or_default().push((deletion.mechanism, None));

@@ -16,7 +16,7 @@ use super::{
 };
 use metadata::{image::MetadataHistory, record::FeatureRange};
 use protocol::ids::{BrokerId, DirectoryId};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -44,7 +44,7 @@ impl fmt::Display for VoterSet {
     }
 }
 
-/// The handshake that two controllers exchange before any Raft message. Later versions may append fields.
+/// The handshake that two controllers exchange before any Raft message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoterStatus {
     /// The sender's `node.id`.
@@ -61,9 +61,8 @@ pub struct VoterStatus {
     pub history: MetadataHistory,
     /// The range of `metadata.version` levels that the sender supports.
     pub metadata_versions: FeatureRange,
-    /// `None` if the sender's build knows only static quorums.
-    #[serde(deserialize_with = "if_present")]
-    pub view: Option<QuorumView>,
+    /// Its place in a dynamic quorum.
+    pub view: QuorumView,
 }
 
 /// The part of a status that a dynamic quorum needs.
@@ -83,18 +82,11 @@ pub struct QuorumView {
     pub initial_voters: Option<Members>,
 }
 
-/// Reads a last field that older builds do not send.
-#[instrumentation::mutate]
-fn if_present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<QuorumView>, D::Error> {
-    Ok(Option::deserialize(deserializer).unwrap_or(None))
-}
-
 #[instrumentation::mutate]
 impl VoterStatus {
-    /// Returns the sender's identity. The directory id is zero if it has not told it.
+    /// Returns the sender's identity. The directory id is zero if it has none.
     pub fn key(&self) -> ReplicaKey {
-        let directory_id = self.view.as_ref().map_or(DirectoryId::ZERO, |view| view.directory_id);
-        ReplicaKey { id: self.node_id, directory_id }
+        ReplicaKey { id: self.node_id, directory_id: self.view.directory_id }
     }
 
     /// Returns whether the sender could be a member of a dynamic quorum.
@@ -104,21 +96,21 @@ impl VoterStatus {
 
     /// Returns whether the sender is part of a dynamic quorum, or waits to join one.
     pub fn is_dynamic(&self) -> bool {
-        self.view.as_ref().is_some_and(|view| view.is_dynamic)
+        self.view.is_dynamic
     }
 
     /// Returns whether the sender leads, as far as it knows.
     pub fn is_leader(&self) -> bool {
-        self.view.as_ref().is_some_and(|view| view.is_leader)
+        self.view.is_leader
     }
 
     /// Returns the members of a dynamic quorum in the sender's log.
     pub fn members(&self) -> Option<&Members> {
-        self.view.as_ref()?.members.as_ref()
+        self.view.members.as_ref()
     }
 
     fn initial_voters(&self) -> Option<&Members> {
-        self.view.as_ref()?.initial_voters.as_ref()
+        self.view.initial_voters.as_ref()
     }
 }
 
@@ -272,7 +264,7 @@ mod tests {
             has_history: false,
             history: MetadataHistory::default(),
             metadata_versions: METADATA_VERSION_RANGE,
-            view: None,
+            view: QuorumView::default(),
         }
     }
 
@@ -329,11 +321,11 @@ mod tests {
         let initial_voters = (!initial.is_empty()).then(|| voters(initial));
         let view =
             QuorumView { directory_id: key.directory_id, is_dynamic: true, initial_voters, ..QuorumView::default() };
-        VoterStatus { view: Some(view), ..empty(key.id.0, &[]) }
+        VoterStatus { view, ..empty(key.id.0, &[]) }
     }
 
     fn member(id: i32, ids: &[i32], index: u64) -> VoterStatus {
-        let view = formatted(key(id), &[]).view.map(|view| QuorumView { members: Some(voters(ids)), ..view });
+        let view = QuorumView { members: Some(voters(ids)), ..formatted(key(id), &[]).view };
         VoterStatus { view, ..voter(id, ids, 2, index) }
     }
 
@@ -372,14 +364,6 @@ mod tests {
         assert_eq!(admit_among(own(), &[&known[..], &[impostor]].concat()), AdmissionDecision::WaitFor(set(&[4])));
         let all = [&known[..], &[member(4, four, 9)]].concat();
         assert_eq!(admit_among(own(), &all), AdmissionDecision::CatchUp(known[1].progress));
-    }
-
-    #[test]
-    fn status_of_older_build_has_no_view() {
-        let (old, new) = (voter(1, THREE, 2, 9), member(1, THREE, 9));
-        let bytes = postcard::to_stdvec(&old).unwrap();
-        assert_eq!(postcard::from_bytes(&bytes[..bytes.len() - 1]), Ok(old));
-        assert_eq!(postcard::from_bytes(&postcard::to_stdvec(&new).unwrap()), Ok(new));
     }
 
     #[test]

@@ -8,10 +8,9 @@
 
 use super::{
     admission::VoterStatus,
-    codec::{self, HasMemberships},
     members::ReplicaKey,
     parts::{self, PART_BYTES},
-    types::{EncodedBytes, Membership, RaftTypes, Snapshot, SnapshotMeta, Vote},
+    types::{EncodedBytes, RaftTypes, Snapshot, SnapshotMeta, Vote},
     voter::{LocalVoter, PeerMismatch},
 };
 use bytes::Bytes;
@@ -340,7 +339,7 @@ impl Peer {
         Self { link, target, options }
     }
 
-    /// Sends a message that lists no members, and returns the response.
+    /// Sends a message, and returns the response.
     ///
     /// # Errors
     /// There is no usable response within the timeout.
@@ -350,15 +349,7 @@ impl Peer {
         request: &impl Serialize,
         timeout: Duration,
     ) -> Result<A, CallError> {
-        self.call_encoded(kind, encode(request)?, timeout).await
-    }
-
-    async fn call_encoded<A: DeserializeOwned>(
-        &self,
-        kind: RaftMessageType,
-        body: Bytes,
-        timeout: Duration,
-    ) -> Result<A, CallError> {
+        let body = encode(request)?;
         let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
         Ok(postcard::from_bytes(&link.call(kind, body, timeout).await?)?)
     }
@@ -379,7 +370,7 @@ impl RaftNetworkV2<RaftTypes> for Peer {
             option.hard_ttl().max(self.options.peer_timeout)
         };
         let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
-        let call = self.call_encoded(RaftMessageType::AppendEntries, codec::encode(&request).into(), timeout);
+        let call = self.call(RaftMessageType::AppendEntries, &request, timeout);
         let response = link.voter.unless_stopped(call).await;
         Ok(response.unwrap_or(Err(CallError::Stopped))?)
     }
@@ -428,8 +419,7 @@ impl RaftNetworkV2<RaftTypes> for Peer {
             while link.open().await.is_err() {
                 time::sleep(self.options.peer_timeout / 2).await;
             }
-            self.call_encoded(RaftMessageType::Snapshot, codec::encode(&message).into(), self.options.peer_timeout * 4)
-                .await
+            self.call(RaftMessageType::Snapshot, &message, self.options.peer_timeout * 4).await
         };
         runtime::select! {
             sent = send => Ok(sent.map_err(RPCError::from)?),
@@ -455,14 +445,4 @@ pub struct SnapshotMessage {
     pub meta: SnapshotMeta,
     /// The encoded metadata image.
     pub image: EncodedBytes,
-}
-
-impl HasMemberships for SnapshotMessage {
-    fn memberships(&self) -> Vec<&Membership> {
-        self.meta.memberships()
-    }
-
-    fn edit_memberships(&mut self, edit: &mut dyn FnMut(&mut Membership)) {
-        self.meta.edit_memberships(edit);
-    }
 }

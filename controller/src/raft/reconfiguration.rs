@@ -115,11 +115,7 @@ impl Raft {
             self.check_new_member(key, address).await?;
             // Two processes with one identity could cast two votes for one voter.
             if let Some(old) = members.get(key)
-                && self
-                    .peers
-                    .probe(key, &old.address)
-                    .await
-                    .is_ok_and(|it| it.view.is_some_and(|view| view.address != address))
+                && self.peers.probe(key, &old.address).await.is_ok_and(|it| it.view.address != address)
             {
                 return Err(VoterChangeError::StillRunning(key));
             }

@@ -8,7 +8,6 @@
 use super::{
     admission::VoterSet,
     applied::AppliedMetadata,
-    codec::{self, HasMemberships},
     log_store::frames::{self, FileTail},
     members::Members,
     types::{self, ApplyResult, LogId, Membership, MetadataBatch, RaftTypes, Snapshot, SnapshotMeta, StoredMembership},
@@ -89,8 +88,10 @@ impl SnapshotFile {
         if scan.end != FileTail::Intact {
             return Err(self.unreadable("the file is corrupt"));
         }
-        let mut meta: SnapshotMeta = codec::decode(meta).map_err(|error| self.unreadable(&error.to_string()))?;
-        meta.edit_memberships(&mut |membership| types::replace_voters(membership, &self.voters.lock()));
+        let mut meta: SnapshotMeta = postcard::from_bytes(meta).map_err(|error| self.unreadable(&error.to_string()))?;
+        let mut membership = meta.last_membership.membership().clone();
+        types::replace_voters(&mut membership, &self.voters.lock());
+        meta.last_membership = StoredMembership::new(*meta.last_membership.log_id(), membership);
         Ok(Some(Snapshot { meta, snapshot: Bytes::copy_from_slice(image) }))
     }
 
@@ -104,7 +105,7 @@ impl SnapshotFile {
             return Ok(());
         }
         let mut bytes = Vec::with_capacity(image.len() + 256);
-        frames::write(&mut bytes, 0, &codec::encode(meta));
+        frames::write(&mut bytes, 0, &postcard::to_stdvec(meta).map_err(io::Error::other)?);
         frames::write(&mut bytes, 0, image);
         self.disk.write_atomically(&self.file, &bytes).await?;
         *covered = meta.last_log_id;
@@ -225,7 +226,8 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
                 EntryPayload::Normal(batch) => self.apply_batch(entry.log_id.committed_leader_id().term, batch)?,
                 EntryPayload::Blank | EntryPayload::Membership(_) => ApplyResult::Applied(self.0.applied.end()),
             };
-            let membership = entry.memberships().pop().map(|it| StoredMembership::new(Some(entry.log_id), it.clone()));
+            let membership =
+                types::membership_in(&entry).map(|it| StoredMembership::new(Some(entry.log_id), it.clone()));
             if let Some(members) = membership.as_ref().and_then(Members::of_dynamic) {
                 let voters = || members.voter_keys().map(|key| (key.id, key.directory_id)).collect();
                 emit(|| ControllerEvent::VotersCommitted { index: entry.log_id.index, voters: voters() });

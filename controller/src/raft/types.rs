@@ -40,9 +40,13 @@ pub type Membership = openraft::Membership<BrokerId, RaftNode>;
 /// What a membership says about one of its nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftNode {
-    /// `None` in a static quorum. [`super::codec`] encodes it.
-    #[serde(skip)]
+    /// `None` in a static quorum.
     pub endpoint: Option<MemberEndpoint>,
+}
+
+/// Returns the membership that an entry establishes, if any.
+pub fn membership_in(entry: &LogEntry) -> Option<&Membership> {
+    if let openraft::EntryPayload::Membership(membership) = &entry.payload { Some(membership) } else { None }
 }
 
 /// Returns whether a membership is that of a dynamic quorum.

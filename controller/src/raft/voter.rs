@@ -327,7 +327,7 @@ impl LocalVoter {
             has_history: progress.has_history() || self.had_voters_file || is_catching_up,
             history: self.applied.image().history(),
             metadata_versions: self.quorum.metadata_versions,
-            view: Some(view),
+            view,
         }
     }
 
@@ -360,10 +360,10 @@ impl LocalVoter {
             if is_discovering && peer.has_history && peer.members().is_some() && peer.node_id != self.quorum.node_id {
                 *self.caller.lock() = Some(peer.clone());
             }
-            if let Some(view) = peer.view.as_ref().filter(|_| members.key_of(peer.node_id) == Some(peer.key())) {
+            if members.key_of(peer.node_id) == Some(peer.key()) {
                 let mut advertised = self.advertised.lock();
                 advertised.retain(|key, _| members.get(*key).is_some());
-                advertised.insert(peer.key(), view.address.clone());
+                advertised.insert(peer.key(), peer.view.address.clone());
             }
             return Ok(());
         };

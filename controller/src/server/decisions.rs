@@ -437,7 +437,7 @@ impl ActiveController {
         task::spawn("controller-probe", async move {
             let result = runtime::select! {
                 () = shutdown.requested() => return,
-                result = prober.probe(&image, broker_id, &broker) => result,
+                result = prober.probe(broker_id, &broker) => result,
             };
             // If the event loop has exited, the result is not needed.
             let _ = handle.commands.send(ControllerCommand::Probed { broker_id, broker_epoch, result }).await;

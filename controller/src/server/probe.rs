@@ -6,7 +6,7 @@
 use crate::{ControllerConfig, control::ProbeResult, raft::applied::AppliedMetadata};
 use client::{ClientError, Connection, ConnectionOptions};
 use futures_util::future::join_all;
-use metadata::image::{BrokerImage, Image};
+use metadata::image::BrokerImage;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerEpoch, BrokerId},
@@ -37,9 +37,8 @@ struct ProbeTarget {
 
 impl ProbeTarget {
     /// Selects the broker's inter-broker listener, or else its first listener. Returns `None` if it has no listener.
-    fn new(image: &Image, broker_id: BrokerId, broker: &BrokerImage, inter_broker_listener: &str) -> Option<Self> {
-        let name = &broker.listener(inter_broker_listener).or(broker.listeners.first())?.name;
-        let endpoint = broker.node_listener(name, image.security.cluster_secret.is_some())?;
+    fn new(broker_id: BrokerId, broker: &BrokerImage, inter_broker_listener: &str) -> Option<Self> {
+        let endpoint = broker.listener(inter_broker_listener).or(broker.listeners.first())?;
         Some(Self { broker_id, address: endpoint.address() })
     }
 }
@@ -59,8 +58,8 @@ pub struct BrokerProber {
     inter_broker_listener: String,
     /// The login to that listener. An error means that this node has none, and leaves failures to the session timeout.
     login: Result<Option<Arc<ClientSecurity>>, SecurityConfigError>,
-    /// By registration, and by whether the cluster has a secret, on which the probed port depends.
-    reachability: Lock<BTreeMap<(BrokerId, BrokerEpoch, bool), Reachability>>,
+    /// By registration.
+    reachability: Lock<BTreeMap<(BrokerId, BrokerEpoch), Reachability>>,
 }
 
 impl BrokerProber {
@@ -87,17 +86,16 @@ impl BrokerProber {
             let image = applied.image();
             self.reachability
                 .lock()
-                .retain(|(id, epoch, _), _| image.broker(*id).is_some_and(|broker| broker.epoch == *epoch));
+                .retain(|(id, epoch), _| image.broker(*id).is_some_and(|broker| broker.epoch == *epoch));
             let is_due =
-                |(id, broker): &(BrokerId, &BrokerImage)| match self.reachability.lock().get(&key(&image, *id, broker))
-                {
+                |(id, broker): &(BrokerId, &BrokerImage)| match self.reachability.lock().get(&(*id, broker.epoch)) {
                     None => true,
                     // A listener that authenticates may not accept connections until its broker has current metadata.
                     Some(Reachability::Unknown) => matches!(self.login, Ok(Some(_))) && image.is_active(*id),
                     Some(Reachability::RefusingSince(_) | Reachability::Reached) => false,
                 };
             let new: Vec<_> = image.brokers().filter(is_due).collect();
-            let probes: Vec<_> = new.into_iter().map(|(id, broker)| self.probe(&image, id, broker)).collect();
+            let probes: Vec<_> = new.into_iter().map(|(id, broker)| self.probe(id, broker)).collect();
             join_all(probes).await;
             if end.changed().await.is_err() {
                 return;
@@ -106,13 +104,13 @@ impl BrokerProber {
     }
 
     /// Connects to a broker and requests its incarnation id.
-    pub async fn probe(&self, image: &Image, broker_id: BrokerId, broker: &BrokerImage) -> ProbeResult {
-        let result = match (ProbeTarget::new(image, broker_id, broker, &self.inter_broker_listener), &self.login) {
+    pub async fn probe(&self, broker_id: BrokerId, broker: &BrokerImage) -> ProbeResult {
+        let result = match (ProbeTarget::new(broker_id, broker, &self.inter_broker_listener), &self.login) {
             (Some(target), Ok(login)) => probe(&target, &self.request, login.clone()).await,
             (None, _) | (_, Err(_)) => ProbeResult::Unreachable,
         };
         let mut reachability = self.reachability.lock();
-        let known = reachability.entry(key(image, broker_id, broker)).or_insert(Reachability::Unknown);
+        let known = reachability.entry((broker_id, broker.epoch)).or_insert(Reachability::Unknown);
         match (result, *known) {
             (ProbeResult::Alive { .. }, _) => {
                 *known = Reachability::Reached;
@@ -129,10 +127,6 @@ impl BrokerProber {
             | (ProbeResult::Unreachable | ProbeResult::NeverReached { .. }, _) => result,
         }
     }
-}
-
-fn key(image: &Image, broker_id: BrokerId, broker: &BrokerImage) -> (BrokerId, BrokerEpoch, bool) {
-    (broker_id, broker.epoch, image.security.cluster_secret.is_some())
 }
 
 async fn probe(

@@ -116,7 +116,7 @@ async fn run(
 /// Returns the address that a broker has registered for clients, which has the real port of a listener on port 0.
 fn client_address(node: &Node, broker: &Broker) -> Option<String> {
     let name = &node.config().client_listener()?.name;
-    Some(broker.image().broker(broker.node_id())?.client_listener(name)?.address())
+    Some(broker.image().broker(broker.node_id())?.listener(name)?.address())
 }
 
 /// Replaces this process with a new one that has the same name and arguments. Returns only if the exec fails.

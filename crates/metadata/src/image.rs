@@ -15,11 +15,11 @@ mod snapshot;
 mod topics;
 
 pub use acls::{AclImage, PatternAcls};
-pub use brokers::{BrokerImage, SOLE_LISTENER};
+pub use brokers::BrokerImage;
 pub use configs::ConfigsImage;
 pub use features::{
-    FIXED_FEATURES, FeaturesImage, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, SECURITY_SINCE,
-    UnsupportedMetadataVersion, reported_features, supported_features, supported_metadata_versions,
+    FIXED_FEATURES, FeaturesImage, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, UnsupportedMetadataVersion,
+    reported_features, supported_features, supported_metadata_versions,
 };
 pub use history::MetadataHistory;
 pub use producer_ids::ProducerIdsImage;

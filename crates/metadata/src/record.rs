@@ -201,9 +201,6 @@ macro_rules! records {
 
             /// Encodes the record. This cannot fail, because every field is serializable.
             pub fn encode(&self) -> Bytes {
-                if let Some(bytes) = write_older(self) {
-                    return bytes;
-                }
                 match self {
                     $(Self::$name $({ $($field,)* })? => write($record_type, $version, &($($($field,)*)?)),)*
                 }
@@ -220,7 +217,6 @@ macro_rules! records {
                 };
                 let (record_type, version) = (u16::from_be_bytes([t0, t1]), u16::from_be_bytes([v0, v1]));
                 match (record_type, version) {
-                    (8, 0) => partition_change_0(version, body),
                     $(($record_type, $version) => {
                         let ($($($field,)*)?) = read(stringify!($name), version, body)?;
                         Ok(Self::$name $({ $($field,)* })?)
@@ -398,23 +394,23 @@ records! {
         /// The new leader epoch, which is higher than the current one.
         leader_epoch: LeaderEpoch,
     }
-    /// The cluster secret was created. This happens once, when the level that supports it is finalized.
-    23 / 0 since 31 ClusterSecret {
+    /// The cluster secret was created. This happens once, when the cluster is created.
+    23 / 0 since 30 ClusterSecret {
         /// The key with which brokers authenticate to each other.
         secret: ClusterSecret,
     }
     /// An ACL was created.
-    24 / 0 since 31 AccessControlEntry {
+    24 / 0 since 30 AccessControlEntry {
         /// The new ACL, which did not exist.
         acl: AclBinding,
     }
     /// An ACL was deleted.
-    25 / 0 since 31 RemoveAccessControlEntry {
+    25 / 0 since 30 RemoveAccessControlEntry {
         /// The ACL that existed.
         acl: AclBinding,
     }
     /// A user's SCRAM credential was set or deleted (KIP-554).
-    26 / 0 since 31 UserScramCredential {
+    26 / 0 since 30 UserScramCredential {
         /// The user name, without `User:`.
         user: String,
         /// A user has at most one credential for each mechanism.
@@ -423,7 +419,7 @@ records! {
         credential: Option<ScramCredential>,
     }
     /// A client quota was set or deleted (KIP-546).
-    27 / 0 since 31 ClientQuota {
+    27 / 0 since 30 ClientQuota {
         /// The clients that the quota applies to.
         entity: QuotaEntity,
         /// What the quota limits.
@@ -440,47 +436,6 @@ fn write<T: Serialize>(record_type: u16, version: u16, fields: &T) -> Bytes {
     bytes.extend_from_slice(&version.to_be_bytes());
     let bytes = postcard::to_extend(fields, bytes).expect("serializing sized fields into a Vec cannot fail");
     Bytes::from(bytes)
-}
-
-/// Encodes a partition change without reassignment fields as version 0, which every node can read. Returns `None` for
-/// other records.
-fn write_older(record: &Record) -> Option<Bytes> {
-    match record {
-        Record::PartitionChange {
-            topic_id,
-            partition,
-            isr,
-            elr,
-            last_known_elr,
-            leader,
-            leader_recovery_state,
-            replicas: None,
-            adding_replicas: None,
-            removing_replicas: None,
-        } => {
-            let fields = (topic_id, partition, isr, elr, last_known_elr, leader, leader_recovery_state);
-            Some(write(8, 0, &fields))
-        }
-        _ => None,
-    }
-}
-
-/// Decodes version 0 of PartitionChange, which predates partition reassignment.
-fn partition_change_0(version: u16, body: &[u8]) -> Result<Record, RecordError> {
-    let (topic_id, partition, isr, elr, last_known_elr, leader, leader_recovery_state) =
-        read("PartitionChange", version, body)?;
-    Ok(Record::PartitionChange {
-        topic_id,
-        partition,
-        isr,
-        elr,
-        last_known_elr,
-        leader,
-        leader_recovery_state,
-        replicas: None,
-        adding_replicas: None,
-        removing_replicas: None,
-    })
 }
 
 /// Decodes a record's fields, and rejects trailing bytes.

@@ -3,9 +3,7 @@
 
 use crate::{NodeConfig, NodeError};
 use controller::MemberEndpoint;
-use metadata::image::{
-    FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, SECURITY_SINCE, supported_features,
-};
+use metadata::image::{FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, supported_features};
 use protocol::{
     ids::{BrokerId, DirectoryId},
     transaction::TRANSACTION_VERSION,
@@ -119,9 +117,6 @@ impl FormatOptions {
             if is_stored(name, level)? {
                 levels.insert(name.to_owned(), level);
             }
-        }
-        if !self.users.is_empty() && levels.get(METADATA_VERSION).is_some_and(|level| *level < SECURITY_SINCE) {
-            return Err(invalid(format!("--add-scram needs {METADATA_VERSION} {SECURITY_SINCE}: omit the feature")));
         }
         Ok(levels)
     }

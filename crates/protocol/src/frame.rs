@@ -8,8 +8,7 @@ use crate::api::{self, Api, ApiKey, Plane};
 use crate::cost::{self, RequestCost};
 use crate::error_code::ErrorCode;
 use crate::guard::{self, GuardError, MessageLimits, MessageUsage};
-use crate::internal::open_envelope;
-use crate::messages::{ApiVersionsRequest, Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use crate::messages::{ApiVersionsRequest, Decodable, Encodable, EnvelopeRequest, HeaderVersion, Request, StrBytes};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// The size of a frame's length prefix, in bytes.
@@ -189,7 +188,8 @@ impl RequestHead {
         }
         let mut embedded_bytes = 0;
         if self.api_key == api::ENVELOPE {
-            let (request, _) = open_envelope(decode_exact(api.name, version, self.body.slice(..usage.size_bytes))?);
+            let request =
+                decode_exact::<EnvelopeRequest>(api.name, version, self.body.slice(..usage.size_bytes))?.request_data;
             usage.copied_bytes -= request.len();
             // The handler responds to an invalid request with an error, and the broker's connection stays open.
             let embedded = parse_request_head(request, Plane::Client).and_then(|head| head.check());

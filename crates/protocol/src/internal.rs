@@ -20,7 +20,7 @@ pub use body::EncodedBytes;
 pub use broker_authenticate::{BrokerAuthenticateRequest, BrokerAuthenticateResponse, is_node_client_id};
 pub use clean_shutdown::CleanShutdownProof;
 pub use envelope::{
-    denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, open_envelope, require_acls,
+    denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, require_acls, requires_acls,
     with_envelope_offset, with_envelope_throttle_time,
 };
 pub use log_extent::{EPOCHS_MAX, LogExtent};

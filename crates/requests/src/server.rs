@@ -95,8 +95,7 @@ pub trait RequestHandler: Send + Sync + 'static {
         &'a self,
         _handshake: &'a mut Handshake,
         _info: &'a Arc<ConnectionInfo>,
-        _role: ListenerRole,
-    ) -> BoxFuture<'a, Result<BrokerProof, HandshakeError>> {
+    ) -> BoxFuture<'a, Result<(), HandshakeError>> {
         Box::pin(std::future::ready(Err(HandshakeError::Refused("this node has no inter-broker listener"))))
     }
 
@@ -106,15 +105,6 @@ pub trait RequestHandler: Send + Sync + 'static {
     }
 }
 
-/// Why a connection is admitted to the inter-broker plane.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BrokerProof {
-    /// The peer has proven the cluster secret.
-    Proven,
-    /// The cluster has no secret yet. The peer must connect again once there is one.
-    Waived,
-}
-
 /// Which peers a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerRole {
@@ -122,9 +112,6 @@ pub enum ListenerRole {
     Clients,
     /// Clients and nodes: the inter-broker listener.
     Shared,
-    /// Only nodes, and only until the cluster has a secret. A broker with a single `PLAINTEXT` listener opens this
-    /// second port, so that it never has to trust an unproven broker on the port of its clients.
-    Interim,
     /// A controller's listener. A principal with `ClusterAction` is a node, and any other a client.
     Controller,
 }
@@ -215,17 +202,11 @@ impl SocketServer {
 
     /// Accepts connections on a listener until the server stops.
     pub fn serve(&self, listener: ServerListener) {
-        self.serve_until(listener, Box::pin(std::future::pending()));
-    }
-
-    /// Like [`Self::serve`], but closes the listener when `end` completes. Its connections stay open.
-    pub fn serve_until(&self, listener: ServerListener, end: BoxFuture<'static, ()>) {
         let name = if listener.role == ListenerRole::Controller { "controller-acceptor" } else { "broker-acceptor" };
         let (shared, stop) = (self.shared.clone(), self.stop.listener());
         let accepting = task::spawn_critical(name, async move {
             runtime::select! {
                 () = stop.requested() => {}
-                () = end => {}
                 () = acceptor::run(shared, listener) => {}
             }
         });

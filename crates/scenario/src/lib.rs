@@ -172,10 +172,9 @@ impl Scenario {
             || self.timeline.iter().any(|step| step.operation.is_some())
     }
 
-    /// Returns whether the metadata log can hold ACLs from the start, and never loses them.
+    /// Returns whether the metadata log never loses ACLs.
     pub fn can_keep_acls(&self) -> bool {
-        !self.cluster.property_names().contains(VERSION_LIMIT)
-            && self.timeline.iter().all(|step| step.fault.as_deref() != Some("restore-quorum"))
+        self.timeline.iter().all(|step| step.fault.as_deref() != Some("restore-quorum"))
     }
 
     /// Returns the time within which the cluster must recover after the faults have ended, unless it has a bug.
@@ -233,7 +232,7 @@ impl Scenario {
             self.check_step(step).map_err(|invalid| invalid.within(index).within("timeline"))?;
         }
         if self.cluster.secured && !self.can_keep_acls() {
-            let message = format!("a secured cluster needs its ACLs: remove 'restore-quorum' and {VERSION_LIMIT}");
+            let message = "a secured cluster needs its ACLs: remove 'restore-quorum'".to_owned();
             return Err(InvalidValue::at(&["cluster", "secured"], message));
         }
         self.check_expectations().map_err(|invalid| invalid.within("expect"))

@@ -118,9 +118,9 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
-        name: "record-before-its-version",
+        name: "finalize-before-upgrade",
         source: "KIP-778",
-        about: "an upgraded controller writes a record type that older nodes do not support",
+        about: "the controller finalizes a metadata.version that some nodes do not support",
         expected: &["node_runs_until_stopped", "settles"],
         seeds_max: 1000,
     },

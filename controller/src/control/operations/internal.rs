@@ -45,7 +45,7 @@ impl Operation for Bootstrap {
         }
         features::record_secret(draft, control.secret);
         for record in &control.bootstrap_records {
-            if is_new_cluster && !matches!(record, Record::FeatureLevel { .. }) && draft.allows(record) {
+            if is_new_cluster && !matches!(record, Record::FeatureLevel { .. }) {
                 draft.push(record.clone());
             }
         }

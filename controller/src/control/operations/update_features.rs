@@ -47,8 +47,8 @@ impl Operation for UpdateFeatures {
     const RECORDS_MAX: usize = usize::MAX;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = UpdateFeaturesResponse::with_throttle_time_ms;
 
-    fn decide(&self, control: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {
-        features::update(draft, &self.request, self.version, &self.controllers, control)
+    fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {
+        features::update(draft, &self.request, self.version, &self.controllers)
     }
 
     fn error_response(&self, code: ErrorCode) -> Self::Response {

@@ -6,8 +6,8 @@
 //! own stores do not.
 
 use crate::raft::admission::VoterSet;
-use crate::raft::codec::HasMemberships;
 use crate::raft::types::{self, LogEntry, LogId, Membership, Vote};
+use openraft::EntryPayload;
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -16,8 +16,8 @@ use std::{
 };
 use thiserror::Error;
 
-/// The version of the on-disk format. No other version exists.
-pub const FORMAT: u8 = 1;
+/// The version of the on-disk format. A node reads no other.
+pub const FORMAT: u8 = 2;
 
 /// One operation in the log's files.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -41,19 +41,6 @@ pub enum LogFrame {
     Purged(LogId),
     /// The entries up to and including this one are committed.
     Committed(Option<LogId>),
-}
-
-#[instrumentation::mutate]
-impl HasMemberships for LogFrame {
-    fn memberships(&self) -> Vec<&Membership> {
-        if let Self::Entry(entry) = self { entry.memberships() } else { Vec::new() }
-    }
-
-    fn edit_memberships(&mut self, edit: &mut dyn FnMut(&mut Membership)) {
-        if let Self::Entry(entry) = self {
-            entry.edit_memberships(edit);
-        }
-    }
 }
 
 /// The cluster and node that own a log. The owner never changes.
@@ -168,13 +155,13 @@ impl LogContents {
 
     /// Returns the memberships in the log, oldest first.
     pub fn memberships(&self) -> Vec<Membership> {
-        self.entries.iter().flat_map(LogEntry::memberships).cloned().collect()
+        self.entries.iter().filter_map(types::membership_in).cloned().collect()
     }
 
     /// Replaces the voter set in entry 0, which is the only membership entry of a static quorum.
     pub fn replace_voters(&mut self, voters: &VoterSet) {
-        if let Some(first) = self.entries.front_mut() {
-            first.edit_memberships(&mut |membership| types::replace_voters(membership, voters));
+        if let Some(LogEntry { payload: EntryPayload::Membership(membership), .. }) = self.entries.front_mut() {
+            types::replace_voters(membership, voters);
         }
     }
 
@@ -292,7 +279,6 @@ impl LogContents {
 mod tests {
     use super::*;
     use crate::raft::types::log_id;
-    use openraft::EntryPayload;
 
     fn entry(term: u64, index: u64) -> LogFrame {
         LogFrame::Entry(LogEntry { log_id: log_id(term, index), payload: EntryPayload::Blank })

@@ -220,7 +220,7 @@ impl SegmentDirectory {
         let scan = frames::scan(&bytes);
         let mut last_index = None;
         for (position, payload) in scan.payloads.iter().enumerate() {
-            let frame: LogFrame = crate::raft::codec::decode(payload)
+            let frame: LogFrame = postcard::from_bytes(payload)
                 .map_err(|error| LogOpenError::Unreadable { file: self.file(ordinal), reason: error.to_string() })?;
             if let LogFrame::Entry(entry) = &frame {
                 last_index = last_index.max(Some(entry.log_id.index));
@@ -292,5 +292,5 @@ impl SealedSegment {
 
 /// Serializes a frame's payload.
 pub fn encode(frame: &LogFrame) -> Vec<u8> {
-    crate::raft::codec::encode(frame)
+    postcard::to_stdvec(frame).expect("postcard can encode openraft's types")
 }

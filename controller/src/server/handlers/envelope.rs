@@ -20,7 +20,7 @@ use protocol::{
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, RequestHead, decode_body, encode_response, parse_request_head},
     ids::{BrokerId, DirectoryId, TopicId},
-    internal::{denies_super_user, open_envelope, with_envelope_offset, with_envelope_throttle_time},
+    internal::{denies_super_user, requires_acls, with_envelope_offset, with_envelope_throttle_time},
     messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion, Request},
 };
 use requests::{
@@ -152,9 +152,8 @@ impl<'a> ForwardedRequest<'a> {
         let ip =
             <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
         let peer = mutated!("envelope-loses-host", ip.map_or(*peer, |ip| (ip, 0).into()), *peer);
-        let is_ordinary_user = denies_super_user(&envelope);
-        let (request, needs_acls) = open_envelope(envelope);
-        let head = parse_request_head(request, Plane::Client).map_err(invalid)?;
+        let (needs_acls, is_ordinary_user) = (requires_acls(&envelope), denies_super_user(&envelope));
+        let head = parse_request_head(envelope.request_data, Plane::Client).map_err(invalid)?;
         let client_id = head.client_id.as_deref();
         // The controller may have become active since the envelope arrived, so the image is read second.
         let (is_active, security) = (handlers.controller.is_active(), handlers.raft.applied().image().security.clone());

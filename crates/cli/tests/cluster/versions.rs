@@ -1,8 +1,11 @@
-//! Upgrades of data directories from earlier builds, and restores of the metadata log from a backup, on real processes.
+//! Upgrades of archived data directories, and restores of the metadata log from a backup, on real processes.
 
 use super::TestCluster;
 use metadata::image::METADATA_VERSION_RANGE;
 use std::{fs, process::Command, time::Duration};
+
+/// The levels for which `tests/data/create` has archived a data directory.
+const ARCHIVED_LEVELS: [i16; 1] = [30];
 
 fn stdout(command: &mut Command) -> String {
     let out = command.output().expect("the program runs");
@@ -19,8 +22,8 @@ fn read_orders(nodes: &TestCluster) -> String {
 }
 
 #[test]
-fn node_serves_and_upgrades_data_directory_of_each_metadata_version() {
-    for level in METADATA_VERSION_RANGE.min..=METADATA_VERSION_RANGE.max {
+fn node_serves_and_upgrades_archived_data_directory() {
+    for level in ARCHIVED_LEVELS {
         let nodes = TestCluster::start(&format!("version-{level}"), 1);
         cluster(&nodes, &["stop"]);
         let (folder, state) = (nodes.folder.join("node-1"), nodes.folder.join("cluster.json"));

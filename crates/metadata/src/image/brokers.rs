@@ -5,10 +5,6 @@ use protocol::ids::{BrokerEpoch, DirectoryId, IncarnationId, MetadataOffset};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The name under which a broker registers its only listener, if that is `PLAINTEXT`. The configured name then denotes
-/// a second port, on which brokers reach it until the cluster has a secret (`metadata.version` 31).
-pub const SOLE_LISTENER: &str = "GREGOR_CLIENT";
-
 /// One broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerImage {
@@ -43,15 +39,5 @@ impl BrokerImage {
     /// Returns the endpoint with this listener name.
     pub fn listener(&self, name: &str) -> Option<&Endpoint> {
         self.listeners.iter().find(|listener| listener.name == name)
-    }
-
-    /// Returns the endpoint for the clients of the listener with this name.
-    pub fn client_listener(&self, name: &str) -> Option<&Endpoint> {
-        self.listener(name).map(|named| self.listener(SOLE_LISTENER).unwrap_or(named))
-    }
-
-    /// Returns the endpoint for other nodes, given the name of the inter-broker listener.
-    pub fn node_listener(&self, name: &str, has_cluster_secret: bool) -> Option<&Endpoint> {
-        if has_cluster_secret { self.client_listener(name) } else { self.listener(name) }
     }
 }

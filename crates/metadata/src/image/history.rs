@@ -36,10 +36,6 @@ impl ControllerTerms {
         starts.push((start, term_id));
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.quorum_id.is_none()
-    }
-
     /// Returns the term of the record before `end`, if it is known.
     fn before(&self, end: MetadataOffset) -> Option<TermId> {
         self.starts.iter().rev().find(|(start, _)| *start < end).map(|(_, term_id)| *term_id)

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub struct SecurityImage {
     /// The rules of the authorizer.
     pub acls: AclImage,
-    /// `None` until the cluster has finalized [`super::SECURITY_SINCE`].
+    /// `None` until the first active controller has created it, before any broker registers.
     pub cluster_secret: Option<ClusterSecret>,
     users: OrdMap<String, BTreeMap<ScramMechanism, StoredCredential>>,
     quotas: OrdMap<QuotaEntity, BTreeMap<QuotaKind, QuotaValue>>,
@@ -32,7 +32,7 @@ pub struct StoredCredential {
 }
 
 /// The form of a [`SecurityImage`] in a snapshot.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(super) struct SecuritySection {
     cluster_secret: Option<ClusterSecret>,
     acls: Vec<AclBinding>,

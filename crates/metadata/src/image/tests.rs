@@ -142,7 +142,7 @@ fn image_drops_resource_when_last_config_is_deleted() {
 }
 
 #[test]
-fn snapshot_uses_version_1_only_during_reassignment() {
+fn snapshot_round_trips_reassignment() {
     let reassign = |adding: &[i32], removing: &[i32]| Record::PartitionChange {
         topic_id: topic_id(7),
         partition: PartitionIndex(1),
@@ -156,10 +156,8 @@ fn snapshot_uses_version_1_only_during_reassignment() {
         removing_replicas: Some(removing.iter().copied().map(BrokerId).collect()),
     };
     let image = Fixture(sample_image()).record(reassign(&[2], &[1])).0;
-    assert_eq!(image.encode()[..2], [0, 1]);
     assert_eq!(Image::decode(&image.encode()).expect("snapshot should decode"), image);
     let image = Fixture(image).record(reassign(&[], &[])).0;
-    assert_eq!(image.encode()[..2], [0, 0], "version 0 is readable by every node");
     assert_eq!(Image::decode(&image.encode()).expect("snapshot should decode"), image);
 }
 
@@ -201,19 +199,9 @@ fn image_records_leader_epoch_of_unclean_election() {
     assert_eq!(unclean_epoch(&joined.0), None, "a reassignment may elect a replica as it joins the ISR");
     let unclean = clean.record(elected(replicas[1]));
     let epoch = unclean.0.partition(tp).map(|state| state.leader_epoch);
-    assert_eq!((unclean_epoch(&unclean.0), &unclean.0.encode()[..2]), (epoch, &[0, 2][..]));
+    assert_eq!(unclean_epoch(&unclean.0), epoch);
     let again = unclean.record(elected(replicas[1])).record(change(&replicas, None));
     assert_eq!(unclean_epoch(&again.0), epoch, "a clean election must keep the unclean epoch");
-}
-
-#[test]
-fn snapshot_decode_rejects_cluster_created_at_unsupported_level() {
-    let record =
-        Record::Config { resource: ConfigResource::Group("g".into()), name: "k".into(), value: Some("v".into()) };
-    let mut bytes = Fixture::default().record(record).0.encode().to_vec();
-    *bytes.last_mut().expect("version 5 ends with the flag") = 1;
-    let error = Image::decode(&bytes).expect_err("the flag is set");
-    assert!(matches!(error, SnapshotError::UnsupportedOrigin), "{error}");
 }
 
 #[test]
@@ -230,14 +218,13 @@ fn metadata_version_is_rejected_on_both_sides_of_supported_range() {
 #[test]
 fn snapshot_decode_reports_unknown_version() {
     let error = Image::decode(&[0, 9]).expect_err("no such version");
-    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, the newest known is 6");
+    insta::assert_snapshot!(error, @"metadata snapshot of unknown version 9, this build reads version 7");
 }
 
 proptest! {
     #[test]
     fn snapshot_decode_never_panics_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..128)) {
-        let _ = Image::decode(&[&[0, 0], &bytes[..]].concat());
-        let _ = Image::decode(&[&[0, 1], &bytes[..]].concat());
+        let _ = Image::decode(&[&sample_image().encode()[..2], &bytes[..]].concat());
     }
 
     #[test]
@@ -248,14 +235,13 @@ proptest! {
 }
 
 #[test]
-fn snapshot_uses_version_5_only_with_group_or_client_metrics_configs() {
+fn snapshot_round_trips_configs_of_each_resource_type() {
     let resources =
         [ConfigResource::Broker(None), ConfigResource::Group("g".into()), ConfigResource::ClientMetrics("m".into())];
-    for (resource, expected) in resources.into_iter().zip([0, 5, 5]) {
+    for resource in resources {
         let record = Record::Config { resource, name: "key".into(), value: Some("value".into()) };
         let image = Fixture::default().record(record).0;
         let bytes = image.encode();
-        assert_eq!(bytes[1], expected);
         assert_eq!(Image::decode(&bytes).expect("snapshot should decode").configs, image.configs);
     }
 }

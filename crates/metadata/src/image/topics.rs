@@ -29,14 +29,11 @@ pub struct PartitionImage {
     /// Whether the leader was elected uncleanly and has not recovered.
     pub leader_recovery_state: LeaderRecoveryState,
     /// The replicas that an ongoing reassignment adds (KIP-455).
-    #[serde(skip)]
     pub adding_replicas: Vec<BrokerId>,
     /// The replicas that are removed when the reassignment completes.
-    #[serde(skip)]
     pub removing_replicas: Vec<BrokerId>,
     /// The leader epoch of the last unclean leader election, if any. A log that ends in an earlier epoch may have
     /// acknowledged records that no later leader has.
-    #[serde(skip)]
     pub unclean_epoch: Option<LeaderEpoch>,
 }
 

@@ -283,7 +283,7 @@ fn record_encoding_is_stable_across_builds() {
         adding_replicas: None,
         removing_replicas: None,
     };
-    insta::assert_snapshot!(hex(change), @"00080000100000000000000000000000000000000706010202040000010000");
+    insta::assert_snapshot!(hex(change), @"00080001100000000000000000000000000000000706010202040000010000000000");
     let reassignment = Record::PartitionChange {
         topic_id,
         partition: PartitionIndex(3),

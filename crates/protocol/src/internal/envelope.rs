@@ -5,7 +5,7 @@ use crate::ids::MetadataOffset;
 use crate::messages::{EnvelopeRequest, EnvelopeResponse};
 use bytes::Bytes;
 
-/// The tag of the request field that holds the embedded request of a client that needs ACLs.
+/// The tag of the empty request field that marks a client that needs ACLs.
 const ACLS_TAG: i32 = 20_000;
 /// The tag of the empty request field that marks a client that is no super user.
 const ORDINARY_USER_TAG: i32 = 20_001;
@@ -14,11 +14,14 @@ const THROTTLE_TAG: i32 = 20_000;
 /// The tag of the response field that holds the metadata offset.
 const OFFSET_TAG: i32 = 20_001;
 
-/// Makes the controller allow the embedded request only as far as ACLs do. The request moves from `request_data` to a
-/// tagged field, so that a controller that ignores the field rejects the envelope instead of running the request.
+/// Makes the controller allow the embedded request only as far as ACLs do.
 pub fn require_acls(envelope: &mut EnvelopeRequest) {
-    let request = std::mem::take(&mut envelope.request_data);
-    envelope.unknown_tagged_fields.insert(ACLS_TAG, request);
+    envelope.unknown_tagged_fields.insert(ACLS_TAG, Bytes::new());
+}
+
+/// Returns whether [`require_acls`] marked the envelope.
+pub fn requires_acls(envelope: &EnvelopeRequest) -> bool {
+    envelope.unknown_tagged_fields.contains_key(&ACLS_TAG)
 }
 
 /// Makes the controller apply ACLs to the client, even if the controller has it as a super user.
@@ -54,26 +57,4 @@ pub fn with_envelope_offset(mut response: EnvelopeResponse, offset: MetadataOffs
 /// Returns the offset that [`with_envelope_offset`] added.
 pub fn envelope_offset(response: &EnvelopeResponse) -> Option<MetadataOffset> {
     Some(MetadataOffset(i64::from_be_bytes(*response.unknown_tagged_fields.get(&OFFSET_TAG)?.first_chunk()?)))
-}
-
-/// Returns the embedded request, and whether [`require_acls`] marked it.
-pub fn open_envelope(mut envelope: EnvelopeRequest) -> (Bytes, bool) {
-    match envelope.unknown_tagged_fields.remove(&ACLS_TAG) {
-        Some(request) => (request, true),
-        None => (envelope.request_data, false),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn marked_request_is_hidden_from_controller_that_ignores_tagged_field() {
-        let mut envelope = EnvelopeRequest::default().with_request_data("request".into());
-        assert_eq!(open_envelope(envelope.clone()), (Bytes::from("request"), false));
-        require_acls(&mut envelope);
-        assert!(envelope.request_data.is_empty());
-        assert_eq!(open_envelope(envelope), (Bytes::from("request"), true));
-    }
 }

@@ -45,7 +45,7 @@ struct Acceptor {
 pub(super) async fn run(shared: Arc<Shared>, listener: ServerListener) {
     let (options, name, role) = (shared.options.clone(), listener.security.name.clone(), listener.role);
     if listener.security.protocol == SecurityProtocol::Plaintext
-        && matches!(role, ListenerRole::Clients | ListenerRole::Shared)
+        && role != ListenerRole::Controller
         && options.authorizer.needs_acls(&Principal::anonymous())
     {
         tracing::warn!(listener = &*name, "listener does not authenticate: its clients need ACLs for User:ANONYMOUS");

@@ -6,7 +6,7 @@
 //! under `max.connections`.
 
 use super::{
-    BrokerProof, ListenerRole, Shared,
+    ListenerRole, Shared,
     handshake::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError},
     registry::ConnectionEntry,
 };
@@ -39,8 +39,6 @@ pub(super) struct Admission {
 pub(super) struct AdmittedConnection {
     pub(super) handshake: Handshake,
     pub(super) info: Arc<ConnectionInfo>,
-    /// Present on the inter-broker plane.
-    pub(super) proof: Option<BrokerProof>,
 }
 
 /// Counts one connection towards each rate, and waits until it is within all of them.
@@ -60,7 +58,7 @@ impl Admission {
         let plane = match self.role {
             ListenerRole::Clients => Plane::Client,
             ListenerRole::Controller => Plane::Controller,
-            ListenerRole::Shared | ListenerRole::Interim => {
+            ListenerRole::Shared => {
                 let plane = self.requested_plane(&mut handshake, is_pending).await?;
                 if !is_pending {
                     deadline = time::now() + HANDSHAKE_TIMEOUT;
@@ -79,11 +77,7 @@ impl Admission {
             Some(limit) => time::timeout(limit, first).await.map_err(|_| TIMED_OUT)??,
             None => first.await?,
         };
-        match (is_node_client_id(&client_id), self.role) {
-            (true, _) => Ok(Plane::InterBroker),
-            (false, ListenerRole::Interim) => Err(HandshakeError::Refused("this port serves only brokers")),
-            (false, _) => Ok(Plane::Client),
-        }
+        Ok(if is_node_client_id(&client_id) { Plane::InterBroker } else { Plane::Client })
     }
 
     async fn authenticate(
@@ -107,17 +101,16 @@ impl Admission {
         if plane == Plane::Controller && info.authorizer.restricts(&info.principal) && !handler.until_serving().await {
             return Err(TIMED_OUT);
         }
-        let mut proof = None;
         match plane {
             Plane::Client => {}
             Plane::InterBroker => {
-                proof = Some(handler.receive_proof(&mut handshake, &info, self.role).await?);
+                handler.receive_proof(&mut handshake, &info).await?;
                 self.entry.exempt_node(self.peer.ip());
             }
             Plane::Controller if info.has_cluster_action(&handler.security()) => self.entry.exempt_node(self.peer.ip()),
             Plane::Controller => self.pass_client_limits().await?,
         }
-        Ok(AdmittedConnection { handshake, info, proof })
+        Ok(AdmittedConnection { handshake, info })
     }
 
     async fn pass_client_limits(&mut self) -> Result<(), HandshakeError> {

@@ -12,7 +12,7 @@ mod sending;
 mod starting;
 
 use super::{
-    BrokerProof, HandshakeError, Shared,
+    HandshakeError, Shared,
     admission::AdmittedConnection,
     budget::{BudgetShare, Demand, Evicted, SMALL_BYTES, WaitingFor},
     responses::ResponseQueue,
@@ -24,7 +24,10 @@ use crate::{
 };
 use bytes::BytesMut;
 use metadata::image::SecurityImage;
-use protocol::frame::{FrameError, FrameReader, peek_api_key};
+use protocol::{
+    api::Plane,
+    frame::{FrameError, FrameReader, peek_api_key},
+};
 use runtime::{
     net::{ReadHalf, WriteHalf},
     sync::Notify,
@@ -87,7 +90,6 @@ pub(super) struct ServerConnection {
     /// The quotas for that client id, and the metadata that they were looked up in.
     quotas: Option<(Arc<SecurityImage>, Arc<ClientQuotas>)>,
     session: Option<Box<SaslSession>>,
-    proof: Option<BrokerProof>,
     reader: ReadHalf,
     writer: WriteHalf,
     frames: FrameReader,
@@ -149,10 +151,10 @@ impl From<Evicted> for CloseReason {
 impl ServerConnection {
     /// Continues where the admission of a connection has stopped.
     pub(super) fn new(admitted: AdmittedConnection, shared: Arc<Shared>, is_node: Arc<AtomicBool>) -> Self {
-        let AdmittedConnection { handshake, info, proof } = admitted;
+        let AdmittedConnection { handshake, info } = admitted;
         let (limits, active, mut share) = (shared.options.limits, time::now(), handshake.share);
         let (reader, writer) = handshake.stream.into_split();
-        if proof.is_some() {
+        if info.plane == Plane::InterBroker {
             share.move_to(&shared.node_budget);
             is_node.store(true, Ordering::Relaxed);
         }
@@ -163,7 +165,6 @@ impl ServerConnection {
             client_id: None,
             quotas: None,
             session: handshake.session.map(Box::new),
-            proof,
             reader,
             writer,
             frames: FrameReader::new(limits.request_bytes_max),

@@ -7,7 +7,7 @@ use crate::{
     quotas::ClientQuotas,
     sasl_session::{SaslResponse, is_sasl_api},
     server::{
-        BrokerProof, RequestHandler,
+        RequestHandler,
         budget::{Demand, SMALL_BYTES},
         responses::{Pipelining, StartedRequest},
     },
@@ -181,9 +181,6 @@ impl ServerConnection {
                 });
                 self.responses.push_waiting(request, delayed, Pipelining::Blocked, 0);
                 "re-authentication failed"
-            }
-            _ if self.proof == Some(BrokerProof::Waived) && security.cluster_secret.is_some() => {
-                "the cluster secret must now be proven"
             }
             Some(session) => match session.check(security, request.started) {
                 Ok(()) => return Ok(true),

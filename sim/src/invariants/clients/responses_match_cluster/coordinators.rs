@@ -1,10 +1,9 @@
 //! Pure. The assignments, offsets and listings that a coordinator returns agree with the records that it has written.
 
 use super::require;
-use crate::ledger::assignment_in;
 use crate::{
     event::{Entry, Exchange},
-    ledger::{AnswerSource, Ledger, MemberSession, SECOND},
+    ledger::{AnswerSource, Ledger, MemberSession, SECOND, assignment_in},
 };
 use protocol::{
     api,

@@ -29,9 +29,9 @@ pub(super) fn add(draws: &KeyedRng, scenario: &mut Scenario) {
         0..6 => steps(draws, scenario, "metadata-disks", &METADATA_FAULTS),
         6..8 => lagging_and_empty_voters(draws, scenario, at),
         8..12 => changed_voters(draws, scenario, at),
-        // The oldest metadata version has no ACLs, and a restore undoes changes to them.
-        12..19 if scenario.cluster.secured => {}
         12..16 => rolling_upgrade(draws, scenario),
+        // A restore undoes changes to ACLs.
+        16..19 if scenario.cluster.secured => {}
         16..19 => {
             let (id, lasts) = (any_broker(draws, scenario), draws.between("backup-age", 0, 3_000, 12_000));
             let away_at = draws.between("backup-away-at", 0, 200, lasts - 1_000);
