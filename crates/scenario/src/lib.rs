@@ -232,7 +232,7 @@ impl Scenario {
             self.check_step(step).map_err(|invalid| invalid.within(index).within("timeline"))?;
         }
         if self.cluster.secured && !self.can_keep_acls() {
-            let message = "a secured cluster needs its ACLs: remove 'restore-quorum'".to_owned();
+            let message = "a secured cluster needs its ACLs: remove 'restore-quorum'";
             return Err(InvalidValue::at(&["cluster", "secured"], message));
         }
         self.check_expectations().map_err(|invalid| invalid.within("expect"))
