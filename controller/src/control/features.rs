@@ -115,7 +115,9 @@ fn update_one(
     }
     let own = supported_features(supported_metadata_versions(draft.properties()));
     match own.iter().find(|feature| feature.name == name).map(|own| FeatureRange { min: own.min, max: own.max }) {
-        Some(own) if !own.contains(level) => return reject(&format!("The controller only supports versions {own}")),
+        Some(own) if runtime::mutated!("finalize-before-upgrade", !own.contains(level), false) => {
+            return reject(&format!("The controller only supports versions {own}"));
+        }
         None if level != 0 => return reject("The controller does not support this feature."),
         Some(_) | None => {}
     }
