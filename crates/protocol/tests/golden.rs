@@ -1,9 +1,10 @@
 //! Golden tests for the wire format. Each frame must pass the guard, decode, and re-encode to the same bytes. The
 //! frames were captured from unmodified clients and Apache Kafka 4.3.1, or written by Kafka's Java classes
 //! (`kafka-java`, one per version). Those in `by-hand` follow Kafka's message definitions, for versions that no
-//! captured client sent. For a version without a file, `golden/generated.rs` writes the frames from those definitions.
+//! captured client sent. For any other version, `golden/generated.rs` writes the frames from those definitions.
 //!
-//! Each file, `golden/SOURCE/KEY-vVERSION-N.req.bin` or `.resp.bin`, holds one frame without its length prefix.
+//! `golden/frames/SOURCE.hex` has a line for each frame: its name, `KEY-vVERSION-N.req` or `.resp`, a space, and the
+//! frame without its length prefix, in hexadecimal.
 #![allow(clippy::disallowed_methods, reason = "reads fixture files outside the simulator")]
 
 extern crate gregor_protocol as protocol;
@@ -16,7 +17,7 @@ mod files;
 use bytes::{Bytes, BytesMut};
 use dispatch::{reencode_request, reencode_response};
 use files::{Direction, GoldenFrame, all};
-use protocol::api::{API_TABLE, API_VERSIONS, Plane};
+use protocol::api::{self, API_TABLE, API_VERSIONS, ApiKey, Plane};
 use protocol::error_code::ErrorCode;
 use protocol::fetch_response::{
     EpochEndOffset, FetchResponseData, FetchResponseEncoder, FetchedPartition, FetchedTopic, NodeEndpoint,
@@ -27,6 +28,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::record_batch::{ProduceLimits, TimestampRule, batches, check_crc, records, validate_produced};
+use protocol::tree::Format;
 
 fn frames(direction: Direction) -> impl Iterator<Item = GoldenFrame> {
     all().into_iter().filter(move |golden| golden.direction == direction)
@@ -66,6 +68,23 @@ fn golden_responses_round_trip_byte_for_byte() {
         seen += 1;
     }
     assert!(seen > 150, "{seen}");
+}
+
+#[test]
+fn golden_frames_round_trip_through_tree() {
+    for golden in all().into_iter().filter(|golden| !golden.is_unsupported_api_versions()) {
+        let encoded = if golden.direction == Direction::Request {
+            let head = parse_request_head(golden.bytes.clone(), golden.plane()).expect(&golden.path);
+            let (format, header) = (Format::of_request(&head), &golden.bytes[..golden.bytes.len() - head.body.len()]);
+            let request = format.decode(&head.body, &head.api.limits).expect(&golden.path);
+            format.encode(header, &request).slice(frame::LENGTH_BYTES..)
+        } else {
+            let format = Format::response(api::find(ApiKey(golden.key)).unwrap(), golden.version);
+            let response = format.decode_response(&golden.bytes).expect(&golden.path);
+            format.encode_response(frame::response_correlation_id(&golden.bytes).unwrap(), &response)
+        };
+        assert_eq!(encoded, golden.bytes, "{}", golden.path);
+    }
 }
 
 #[test]
