@@ -19,15 +19,12 @@ use protocol::messages::{
     AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatResponse,
     BrokerRegistrationResponse, DescribeClusterRequest, EnvelopeResponse, Request,
 };
-use runtime::sync::{AsyncMutex, Lock, Notify};
+use runtime::sync::{AsyncMutex, Lock, LockRank, Notify};
 use runtime::time::{self, Instant};
 use security::ClientSecurity;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-
-/// The rank of the link's lock, which is never held together with another lock.
-const RANK: u8 = 30;
 
 /// The timeout for connecting to a controller, including version negotiation. A slower controller is skipped in favour
 /// of one that responds.
@@ -144,7 +141,7 @@ impl ControllerLink {
             controllers,
             client_id: client_id.into(),
             security,
-            state: Lock::new(RANK, LinkState::default()),
+            state: Lock::new(LockRank::ControllerLink, LinkState::default()),
             discovery: AsyncMutex::new(()),
             siblings: Vec::new(),
             abandoned: Notify::new(),

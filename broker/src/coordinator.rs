@@ -24,11 +24,11 @@ use protocol::{
     ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionIndex, TopicPartition},
     record_batch::BatchHeader,
 };
-use runtime::{sync::Lock, task};
+use runtime::{
+    sync::{Lock, LockRank},
+    task,
+};
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
-
-/// The rank of the shard map's lock. A shard's lock is never taken while it is held.
-const RANK: u8 = 3;
 
 /// A state machine whose durable state is one partition of an internal topic (Kafka's `CoordinatorShard`).
 ///
@@ -158,7 +158,13 @@ pub struct CoordinatorRuntime<S: CoordinatorShard> {
 impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     /// Creates a runtime without shards. `load_bytes` is the size of each read while a shard loads.
     pub fn new(node_id: BrokerId, config: S::Config, load_bytes: usize, partitions: Arc<ReplicaManager>) -> Self {
-        Self { node_id, config: Arc::new(config), load_bytes, partitions, shards: Lock::new(RANK, BTreeMap::new()) }
+        Self {
+            node_id,
+            config: Arc::new(config),
+            load_bytes,
+            partitions,
+            shards: Lock::new(LockRank::ShardMap, BTreeMap::new()),
+        }
     }
 
     /// Returns the configuration that the coordinator was started with.

@@ -103,16 +103,13 @@ use requests::{
     node_security::NodeSecurity,
     quotas::QuotaManager,
 };
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use std::{collections::BTreeSet, sync::Arc};
 use tracing::Instrument;
 use view::ClusterView;
 
 pub(crate) use api_versions::api_versions_for;
 pub(crate) use broker_authenticate::{BrokerChallenge, ChallengeOutcome};
-
-/// The rank of the fetch session cache's lock, which is never held together with another lock.
-const SESSIONS_RANK: u8 = 90;
 
 /// A broker's links to the other nodes.
 pub struct NodeLinks {
@@ -188,7 +185,10 @@ impl Services {
         let markers = MarkerSender::new(&brokers, metadata.clone(), marker_writer.clone());
         let transactions = TransactionCoordinator::new(node_id, properties, partitions.clone(), markers);
         Self {
-            fetch_sessions: Lock::new(SESSIONS_RANK, FetchSessionCache::new(server_config.fetch_session_slots)),
+            fetch_sessions: Lock::new(
+                LockRank::FetchSessions,
+                FetchSessionCache::new(server_config.fetch_session_slots),
+            ),
             server_config,
             verifier: TransactionVerifier::new(&config, &brokers, metadata.clone(), transactions.clone()),
             metadata,

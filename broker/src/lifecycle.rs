@@ -25,7 +25,7 @@ use protocol::{
 };
 use runtime::{
     buggify, observe, rand,
-    sync::{Lock, Notify, Shutdown, watch},
+    sync::{Lock, LockRank, Notify, Shutdown, watch},
     time::{self, Instant},
 };
 use state::{LifecyclePhase, LifecycleState, LifecycleStep};
@@ -40,8 +40,6 @@ use std::{
 
 /// The timeout of one registration or heartbeat request, including discovery of the active controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_000);
-/// No other lock is taken while the time of the last response is locked.
-const RESPONSE_RANK: u8 = 102;
 
 /// The contents of this broker's BrokerRegistration request.
 #[derive(Clone, Debug)]
@@ -81,7 +79,7 @@ impl BrokerLifecycle {
     /// Creates the lifecycle of a starting broker. `previous_broker_epoch` comes from the clean shutdown file, if any.
     pub fn new(incarnation_id: IncarnationId, previous_broker_epoch: Option<BrokerEpoch>) -> Self {
         let state = LifecycleState::new(previous_broker_epoch.unwrap_or(BrokerEpoch::UNKNOWN));
-        let (accepted_at, has_caught_up) = (Lock::new(RESPONSE_RANK, None), AtomicBool::new(false));
+        let (accepted_at, has_caught_up) = (Lock::new(LockRank::LastHeartbeat, None), AtomicBool::new(false));
         Self { incarnation_id, state: watch::channel(state).0, wakeup: Notify::new(), accepted_at, has_caught_up }
     }
 

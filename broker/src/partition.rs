@@ -43,7 +43,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpo
 use protocol::internal::{EPOCHS_MAX, LogExtent};
 use purgatory::Purgatory;
 use runtime::disk::DiskLock;
-use runtime::sync::{LockGuard, Notify};
+use runtime::sync::{LockGuard, LockRank, Notify};
 use runtime::{buggify, mutated, observe, rand, sometimes, task, time};
 use state::{
     AlterPartitionResult, PartitionState, PartitionUpdate, ReplicaEffects, ReplicaRole, RoleTransition,
@@ -55,8 +55,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::{Log, LogError, SyncTask};
 
-/// The lock-order rank of a replica's lock.
-const RANK: u8 = 10;
 /// One replica of a partition on this broker.
 pub struct Partition {
     id: TopicPartition,
@@ -180,7 +178,7 @@ impl Partition {
         let stand_in = move || Replica::unavailable(id, &name, local);
         let changes = Arc::new(ChangeTracker::new(id, directory, context.clone()));
         let log = TrackedLog::new(log, Some(changes.clone()));
-        let replica = DiskLock::new(RANK, log.disk().clone(), Replica::new(id, state, log), stand_in)
+        let replica = DiskLock::new(LockRank::Partition, log.disk().clone(), Replica::new(id, state, log), stand_in)
             .with_release_hook(Replica::end_watches);
         let traffic = Arc::default();
         Arc::new(Self {

@@ -46,11 +46,6 @@ use storage::{Checkpoint, LogError};
 /// The limit on concurrent log creations, and on concurrent leader epoch syncs. Each one blocks a thread on the disk.
 const DISK_CONCURRENCY: usize = 64;
 
-/// The lock-order rank of the replica map. No partition's lock is taken under it, because its holder may be blocked.
-const RANK: u8 = 5;
-/// The lock-order rank of the lock that serializes metadata updates. It is taken first.
-const ORDER_RANK: u8 = 2;
-
 /// A command for the replica fetchers.
 #[derive(Clone, Debug)]
 pub enum FetcherCommand {

@@ -9,11 +9,8 @@ pub mod meter;
 use metadata::config::Properties;
 use meter::RateMeter;
 use protocol::ids::MonotonicMillis;
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use std::sync::atomic::{AtomicU64, Ordering};
-
-/// Lock rank of a meter. It is acquired under a partition lock, and no lock is acquired under it.
-const RANK: u8 = 21;
 
 /// A byte rate quota and its measured usage.
 pub struct Throttle {
@@ -35,7 +32,7 @@ impl Throttle {
     fn new(properties: &Properties, windows: &str, window_seconds: &str) -> Self {
         let windows = usize::try_from(properties.long(windows)).unwrap_or(usize::MAX);
         let meter = RateMeter::new(windows, properties.unsigned(window_seconds).saturating_mul(1_000));
-        Self { bytes_per_second: AtomicU64::new(u64::MAX), used: Lock::new(RANK, meter) }
+        Self { bytes_per_second: AtomicU64::new(u64::MAX), used: Lock::new(LockRank::Throttle, meter) }
     }
 
     /// Sets the quota, in bytes per second.

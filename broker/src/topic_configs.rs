@@ -7,14 +7,11 @@ use metadata::{
     config::{Properties, TopicConfig},
     image::Image,
 };
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
 };
-
-/// The rank of the cache's lock, under which no other lock is taken.
-const RANK: u8 = 57;
 
 /// The configurations of the topics that were looked up since the last metadata change.
 pub struct TopicConfigCache {
@@ -31,7 +28,7 @@ struct Resolved {
 impl TopicConfigCache {
     /// Creates an empty cache over the static broker configuration.
     pub fn new(properties: Arc<Properties>) -> Self {
-        Self { properties, resolved: Lock::new(RANK, Resolved::default()) }
+        Self { properties, resolved: Lock::new(LockRank::TopicConfigs, Resolved::default()) }
     }
 
     /// Returns the effective configuration of a topic in `image`.

@@ -18,16 +18,13 @@ use crate::retry::Backoff;
 use crate::{PartitionName, now};
 use pool::{ConnectAttemptId, ConnectionPool, PoolLookup};
 use protocol::ids::{BrokerId, TopicId};
-use runtime::sync::{Lock, Notify, watch};
+use runtime::sync::{Lock, LockRank, Notify, watch};
 use runtime::{rand, task, time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The rank of the cluster lock. Only a connection's lock may be taken while it is held.
-const RANK: u8 = 80;
 
 /// The interval of metadata refreshes while a connection attempt is pending, because the broker may no longer be the
 /// leader.
@@ -152,7 +149,7 @@ impl Cluster {
         };
         let shared = Arc::new(Shared {
             options,
-            state: Lock::new(RANK, state),
+            state: Lock::new(LockRank::ClientCluster, state),
             changes: watch::channel(0).0,
             refreshes: watch::channel(RefreshResult { number: 0, error: None }).0,
             refresh_requested: Notify::new(),

@@ -26,7 +26,7 @@ use protocol::frame::{FrameReader, encode_request, response_correlation_id};
 use protocol::messages::{Request, VersionRange};
 use runtime::hold::{HoldPoint, injected_delay};
 use runtime::net::{BodySlice, ReadHalf, WriteHalf};
-use runtime::sync::{Lock, Notify, oneshot};
+use runtime::sync::{Lock, LockRank, Notify, oneshot};
 use runtime::{task, time};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -35,9 +35,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
-
-/// The rank of the connection lock: a leaf that may be taken under any other lock.
-const RANK: u8 = 90;
 
 /// A handle to an open connection. Cheap to clone; the connection closes when the last handle and the last
 /// [`PendingResponse`] are dropped.
@@ -95,7 +92,7 @@ impl Connection {
             options,
             versions,
             state: Lock::new(
-                RANK,
+                LockRank::Connection,
                 State {
                     outgoing: SendQueue::new(write),
                     waiting: BTreeMap::new(),

@@ -53,15 +53,12 @@ use offsets::{EARLIEST, LATEST, ListedOffset};
 use positions::{FetchToken, SubscriptionState};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 use protocol::record_batch::{BatchError, RecordHeader, TimestampType};
-use runtime::sync::{AsyncMutex, Lock, Notify};
+use runtime::sync::{AsyncMutex, Lock, LockRank, Notify};
 use runtime::{rand, time};
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The lock rank of a consumer. Cluster and connection locks may be taken while it is held.
-const RANK: u8 = 70;
 
 /// A record returned by a poll.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,7 +201,7 @@ impl Consumer {
         let shared = Shared {
             cluster,
             options,
-            state: Lock::new(RANK, state),
+            state: Lock::new(LockRank::Consumer, state),
             poll_wakeup: Notify::new(),
             group_wakeup: Notify::new(),
             group_interrupted: Notify::new(),

@@ -21,7 +21,7 @@ use protocol::error_code::ErrorCode;
 use protocol::frame::{FrameReader, parse_request_head};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use runtime::net::{Listener, Stream};
-use runtime::sync::{Lock, Notify, Shutdown, ShutdownTrigger, shutdown};
+use runtime::sync::{Lock, LockRank, Notify, Shutdown, ShutdownTrigger, shutdown};
 use runtime::{task, time};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -102,7 +102,9 @@ impl FakeCluster {
             stale_listings: 0,
             created: BTreeMap::new(),
         };
-        let cluster = Self { shared: Arc::new(Shared { state: Lock::new(95, state), appended: Notify::new() }) };
+        let cluster = Self {
+            shared: Arc::new(Shared { state: Lock::new(LockRank::FakeCluster, state), appended: Notify::new() }),
+        };
         for broker in 1..=brokers {
             cluster.start_broker(BrokerId(broker)).await;
         }

@@ -56,7 +56,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::{PartitionIndex, WallMillis};
 use protocol::record_batch::RecordHeader;
 use protocol::transaction::TransactionVersion;
-use runtime::sync::{Lock, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
+use runtime::sync::{Lock, LockRank, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use runtime::{rand, task, time};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -65,9 +65,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use transactions::TransactionManager;
-
-/// The rank of the producer lock. The cluster lock and a connection's lock may be taken while it is held.
-const RANK: u8 = 70;
 
 /// The replicas that must have a record before it is acknowledged (`acks`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -281,7 +278,7 @@ impl Producer {
         let shared = Arc::new(Shared {
             cluster,
             options,
-            state: Lock::new(RANK, state),
+            state: Lock::new(LockRank::Producer, state),
             buffer: Arc::new(Semaphore::new(capacity)),
             wake: Notify::new(),
             progress: Notify::new(),

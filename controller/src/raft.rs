@@ -46,7 +46,7 @@ use protocol::{
 };
 use runtime::{
     disk::Disk,
-    sync::{AsyncMutex, Lock, watch},
+    sync::{AsyncMutex, Lock, LockRank, watch},
     time,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -63,9 +63,6 @@ pub use members::{MemberEndpoint, Members, ReplicaKey};
 
 /// The directory of the metadata log, named as in Kafka.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
-
-/// The lock rank of the reassembly buffers. No other lock is taken while this one is held.
-const REASSEMBLY_RANK: u8 = 45;
 
 /// An error that prevents Raft from starting.
 #[derive(Debug, Error)]
@@ -235,7 +232,7 @@ impl Raft {
             let _ = raft.shutdown().await;
             return Err(error);
         }
-        let reassembly = Arc::new(Lock::new(REASSEMBLY_RANK, Reassembly::default()));
+        let reassembly = Arc::new(Lock::new(LockRank::Reassembly, Reassembly::default()));
         let (contact, change, options) = (Arc::default(), Arc::new(AsyncMutex::new(())), Arc::new(options));
         Ok(Self { raft, machine, log, voter, peers, reassembly, contact, change, quorum, options })
     }

@@ -22,7 +22,11 @@ use crate::{
 use broker::event::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
-use runtime::{observe::NodeId, simulation::net, sync::Lock};
+use runtime::{
+    observe::NodeId,
+    simulation::net,
+    sync::{Lock, LockRank},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -178,9 +182,6 @@ pub enum RunPhase {
 /// A shared handle to a recording in progress. It outlives a run that panics.
 pub type Recorder = Arc<Lock<Recording>>;
 
-/// The highest lock rank, because code may log while it holds any other lock.
-const RANK: u8 = u8::MAX;
-
 /// Collects the entries of a run as they happen.
 #[derive(Clone, Debug, Default)]
 pub struct Recording {
@@ -196,7 +197,7 @@ pub struct Recording {
 impl Recording {
     /// Returns a shared handle to an empty recording.
     pub fn recorder() -> Recorder {
-        Arc::new(Lock::new(RANK, Self::default()))
+        Arc::new(Lock::new(LockRank::Innermost, Self::default()))
     }
 
     /// Registers the node or client id of a runtime node.

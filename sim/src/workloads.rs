@@ -22,7 +22,7 @@ use protocol::{
 use runtime::{
     observe,
     simulation::{now_ns, sleep_until_ns},
-    sync::{self, Lock, Shutdown, ShutdownTrigger, oneshot},
+    sync::{self, Lock, LockRank, Shutdown, ShutdownTrigger, oneshot},
     time,
 };
 use scenario::{AdminOperation, ClientOptions, Scenario, TopicSpec, Workload, WorkloadKind};
@@ -69,8 +69,6 @@ const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
 const LATE_REQUEST_MAX: Duration = Duration::from_secs(11);
 /// The process number of a client that has stopped for good.
 const NO_PROCESS: u32 = 0;
-/// The rank of the lock around a client's completion channel. It is a leaf lock.
-const DONE_RANK: u8 = 95;
 
 /// A program under test. It receives the bootstrap addresses and returns an error message if it fails.
 pub type ProgramUnderTest =
@@ -341,7 +339,7 @@ impl ClientSpec {
         done: oneshot::Sender<()>,
     ) -> WorkloadClient {
         // Shared by all of the client's processes: the one that finishes reports completion, a killed one does not.
-        let done = Arc::new(Lock::new(DONE_RANK, Some(done)));
+        let done = Arc::new(Lock::new(LockRank::ClientOperations, Some(done)));
         let first = std::sync::OnceLock::new();
         let departure = self.departure(current.clone(), done.clone());
         let mut client = WorkloadClient::new(!self.workload.kind.is_operator(), self.pending.clone(), move || {

@@ -38,7 +38,7 @@ use protocol::{
 };
 use runtime::{
     buggify, reachable,
-    sync::{Lock, Notify, oneshot},
+    sync::{Lock, LockRank, Notify, oneshot},
     time::{self, Instant},
 };
 use std::{
@@ -47,8 +47,6 @@ use std::{
     time::Duration,
 };
 
-/// The rank of the shard's lock. Only its partition's lock may be taken while it is held.
-const RANK: u8 = 4;
 /// The backoff before loading is retried while the replica is not yet the leader.
 const LOAD_BACKOFF: Duration = Duration::from_millis(20);
 /// The backoff before an unreadable log is loaded again. By then another replica may be the leader, or the corrupt data
@@ -163,7 +161,7 @@ impl CommitBarrier {
 impl<S: CoordinatorShard> Shard<S> {
     /// Creates a shard in the loading state. [`Self::run`] loads it.
     pub(super) fn new(context: ShardContext<S>) -> Self {
-        let state = Lock::new(RANK, ShardState::Loading);
+        let state = Lock::new(LockRank::Shard, ShardState::Loading);
         Self { context, state, changed: Notify::new(), has_missed_update: AtomicBool::new(false) }
     }
 

@@ -17,13 +17,11 @@ use protocol::{
     transaction::TRANSACTION_STATE_TOPIC,
 };
 use runtime::{
-    sync::Lock,
+    sync::{Lock, LockRank},
     time::{self, Instant},
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// The rank of the in-flight set's lock, which is never held together with another lock.
-const RANK: u8 = 55;
 /// The CreateTopics version sent to the controller.
 const VERSION: i16 = 7;
 /// How long a request waits for an internal topic to be created.
@@ -43,7 +41,7 @@ struct InFlightGuard<'a> {
 impl AutoTopicCreation {
     /// Creates a manager with no requests in flight.
     pub(super) fn new() -> Self {
-        Self { in_flight: Lock::new(RANK, BTreeSet::new()) }
+        Self { in_flight: Lock::new(LockRank::AutoCreation, BTreeSet::new()) }
     }
 
     /// Creates the topics with the broker's default partition count and replication factor, and waits until the

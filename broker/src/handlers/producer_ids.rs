@@ -12,13 +12,11 @@ use protocol::{
     messages::AllocateProducerIdsRequest,
 };
 use runtime::{
-    sync::{AsyncMutex, Lock},
+    sync::{AsyncMutex, Lock, LockRank},
     time::{self, Instant},
 };
 use std::time::Duration;
 
-/// The rank of the block's lock, which is never held together with another lock.
-const RANK: u8 = 56;
 /// How long a request waits for a new block of producer ids.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -63,7 +61,7 @@ impl Block {
 impl ProducerIdManager {
     /// Creates a manager without a block. The first request waits for one.
     pub fn new(node_id: BrokerId) -> Self {
-        Self { node_id, block: Lock::new(RANK, Block::default()), allocating: AsyncMutex::new(()) }
+        Self { node_id, block: Lock::new(LockRank::ProducerIds, Block::default()), allocating: AsyncMutex::new(()) }
     }
 
     /// Returns the next id of the current block, or `None` if the block is exhausted.

@@ -9,15 +9,12 @@
 use super::context::ReplicaContext;
 use super::{Partition, Replica};
 use protocol::ids::TopicPartition;
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use storage::Log;
-
-/// The lock-order rank of the lists. No lock is taken under it.
-const RANK: u8 = 110;
 
 /// A periodic job that visits only the replicas on its list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +48,7 @@ pub struct JobLists(Lock<BTreeMap<(Job, usize), BTreeSet<TopicPartition>>>);
 
 impl Default for JobLists {
     fn default() -> Self {
-        Self(Lock::new(RANK, BTreeMap::new()))
+        Self(Lock::new(LockRank::ChangedPartitions, BTreeMap::new()))
     }
 }
 

@@ -9,17 +9,10 @@ use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MonotonicMillis, TopicPartition, WallMillis};
-use runtime::sync::{Lock, Semaphore, mpsc};
+use runtime::sync::{Lock, LockRank, Semaphore, mpsc};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The lock-order rank of the image. It may be locked under a partition's lock, and no lock is taken under it.
-const RANK: u8 = 20;
-/// The lock-order rank of the expiry clock. No lock is taken under it.
-const EXPIRY_RANK: u8 = 100;
-/// The lock-order rank of the pending repairs. No lock is taken under it.
-const REPAIRS_RANK: u8 = 101;
 
 /// The number of other in-sync replicas that make a local copy redundant. One is not enough, because its log may have
 /// corruption that nobody has read yet.
@@ -30,7 +23,7 @@ pub struct CurrentImage(Lock<Arc<Image>>);
 
 impl Default for CurrentImage {
     fn default() -> Self {
-        Self(Lock::new(RANK, Arc::default()))
+        Self(Lock::new(LockRank::Image, Arc::default()))
     }
 }
 
@@ -156,7 +149,7 @@ pub struct PendingRepairs(Lock<BTreeMap<String, PendingRepair>>);
 
 impl Default for PendingRepairs {
     fn default() -> Self {
-        Self(Lock::new(REPAIRS_RANK, BTreeMap::new()))
+        Self(Lock::new(LockRank::PendingRepairs, BTreeMap::new()))
     }
 }
 
@@ -185,7 +178,7 @@ pub struct SharedExpiryClock(Lock<ExpiryClock>);
 
 impl Default for SharedExpiryClock {
     fn default() -> Self {
-        let clock = Self(Lock::new(EXPIRY_RANK, ExpiryClock::default()));
+        let clock = Self(Lock::new(LockRank::ExpiryClock, ExpiryClock::default()));
         // Jumps are measured from the first reading, and the wall clock is most often stepped just after boot.
         clock.now();
         clock

@@ -11,14 +11,11 @@ use super::isr::FollowerFetch;
 use super::state::FollowerPosition;
 use super::{Partition, Replica};
 use protocol::ids::{LeaderEpoch, MonotonicMillis, Offset, TopicPartition};
-use runtime::sync::{Lock, Notify};
+use runtime::sync::{Lock, LockRank, Notify};
 use runtime::{mutated, reachable};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
-
-/// The lock-order rank of [`ChangedReplicas`]. No lock is taken under it.
-const RANK: u8 = 111;
 
 /// The state in which a replica needs no visit.
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +61,11 @@ pub(super) struct Watcher {
 
 impl Default for ChangedReplicas {
     fn default() -> Self {
-        Self { partitions: Lock::new(RANK, Vec::new()), added: Notify::new(), fetched_at: AtomicU64::new(0) }
+        Self {
+            partitions: Lock::new(LockRank::ChangedReplicas, Vec::new()),
+            added: Notify::new(),
+            fetched_at: AtomicU64::new(0),
+        }
     }
 }
 

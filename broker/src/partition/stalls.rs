@@ -12,7 +12,7 @@ use protocol::ids::{BrokerId, Offset, Sequence, TopicPartition};
 use protocol::record_batch::BatchHeader;
 use protocol::transaction::ProducerIdAndEpoch;
 use runtime::disk::Disk;
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use runtime::time;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,8 +26,6 @@ pub const STALL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The age of a stall from which requests that cannot wait without blocking get an error. It is longer than the pauses
 /// with which Linux throttles writers.
 const STALL_ERROR_AFTER: Duration = Duration::from_millis(500);
-/// The lock-order rank of [`StalledBatches`]. No lock is taken under it.
-const RANK: u8 = 11;
 /// The maximum number of producers in [`StalledBatches`].
 const PRODUCERS_MAX: usize = 256;
 
@@ -36,7 +34,7 @@ pub(super) struct StalledBatches(Lock<BTreeMap<ProducerIdAndEpoch, Sequence>>);
 
 impl Default for StalledBatches {
     fn default() -> Self {
-        Self(Lock::new(RANK, BTreeMap::new()))
+        Self(Lock::new(LockRank::StalledBatches, BTreeMap::new()))
     }
 }
 

@@ -21,9 +21,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use storage::{CleanError, CleanerConfig, LogCompaction, LogError};
 
-/// The lock-order rank of the cleaner status. No lock is taken under it.
-pub(super) const RANK: u8 = 24;
-
 /// The status of the log cleaner, for metrics (`LogCleaner`, `LogCleanerManager`).
 #[derive(Clone, Debug, Default)]
 pub struct CleanerStatus {

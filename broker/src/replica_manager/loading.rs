@@ -14,7 +14,7 @@
 
 use super::{
     Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, OpenFailure, ReplicaManager, ReplicaMap,
-    compaction, log_config,
+    log_config,
 };
 use crate::event::DirectoryAction;
 use crate::partition::Partition;
@@ -30,7 +30,7 @@ use metadata::config::{Properties, TopicConfig};
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Disk;
-use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
+use runtime::sync::{AsyncMutex, Lock, LockRank, Notify, Semaphore, mpsc};
 use runtime::{mutated, reachable, sometimes, task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,11 +38,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use storage::directory::{MetaProperties, SubdirectoryKind};
 use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
-
-/// Lock rank of the slot that holds the receiver of log directory failures.
-const FAILURES_RANK: u8 = 6;
-/// Lock rank of the move state. It is acquired with no other lock held; a partition lock may be acquired under it.
-const MOVES_RANK: u8 = 7;
 
 /// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
 /// (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
@@ -183,15 +178,15 @@ impl ReplicaManager {
             incarnation_id: config.incarnation_id,
             directories: opened.into_iter().map(|opened| opened.directory).collect(),
             unusable: offline,
-            replicas: Lock::new(super::RANK, ReplicaMap { unclaimed, ..ReplicaMap::default() }),
-            apply_lock: Lock::new(super::ORDER_RANK, ()),
+            replicas: Lock::new(LockRank::ReplicaMap, ReplicaMap { unclaimed, ..ReplicaMap::default() }),
+            apply_lock: Lock::new(LockRank::MetadataUpdate, ()),
             leader_lost: Notify::new(),
             election_ended: Arc::default(),
             fetcher_commands,
-            moves: Lock::new(MOVES_RANK, Moves { interrupted, ..Moves::default() }),
-            failures: Lock::new(FAILURES_RANK, Some(failures_rx)),
+            moves: Lock::new(LockRank::ReplicaMoves, Moves { interrupted, ..Moves::default() }),
+            failures: Lock::new(LockRank::DirectoryFailures, Some(failures_rx)),
             failed: Notify::new(),
-            cleaner: Lock::new(compaction::RANK, CleanerStatus::default()),
+            cleaner: Lock::new(LockRank::CleanerStatus, CleanerStatus::default()),
         };
         let channels =
             ReplicationChannels { proposals: proposals_rx, fetching: fetching_rx, assignments: assignments_rx };

@@ -13,7 +13,7 @@ use protocol::{
     messages::Request,
 };
 use runtime::{
-    sync::{Lock, mpsc, oneshot},
+    sync::{Lock, LockRank, mpsc, oneshot},
     task, time,
 };
 use std::{
@@ -21,8 +21,6 @@ use std::{
     time::Duration,
 };
 
-/// The lock-order rank of the table of destinations. No lock is taken under it.
-const RANK: u8 = 90;
 /// The maximum number of connections to a destination. Each has one request in flight: a broker responds in order.
 const CONNECTIONS_MAX: usize = 4;
 /// The number of partitions at which a request is full.
@@ -68,7 +66,11 @@ pub(super) struct BrokerChannel<C: BatchedCall> {
 impl<C: BatchedCall> BrokerChannel<C> {
     /// Creates a channel without tasks or connections. `purpose` is the suffix of its client id.
     pub fn new(brokers: &InterBrokerClient, purpose: &'static str) -> Self {
-        Self { brokers: brokers.clone(), purpose, destinations: Lock::new(RANK, BTreeMap::new()) }
+        Self {
+            brokers: brokers.clone(),
+            purpose,
+            destinations: Lock::new(LockRank::TransactionChannel, BTreeMap::new()),
+        }
     }
 
     /// Sends `call` to a broker. Returns `None` if no result arrives, in which case the call may still take effect.

@@ -24,7 +24,10 @@ use protocol::{
     internal::*,
     messages::*,
 };
-use runtime::{sync::Lock, time};
+use runtime::{
+    sync::{Lock, LockRank},
+    time,
+};
 use std::{collections::BTreeSet, fmt::Debug, sync::Arc, time::Duration};
 use tracing::{Dispatch, field::Field, span, subscriber::NoSubscriber};
 
@@ -508,7 +511,7 @@ fn broker_warns_once_and_logs_one_short_line_per_request_when_clients_are_denied
     run(5, || async {
         // With a single subscriber, `tracing` lets another test's thread disable a log statement for all threads.
         let _second = Dispatch::new(NoSubscriber::new());
-        let lines = Arc::new(Lock::new(u8::MAX, Vec::new()));
+        let lines = Arc::new(Lock::new(LockRank::Innermost, Vec::new()));
         let _guard = tracing::subscriber::set_default(LogLines(lines.clone()));
         let mut cluster = groups::cluster(1).await;
         restart(&mut cluster, 1, ONLY_ADMIN, &[]).await;

@@ -22,7 +22,12 @@ use protocol::{
     messages::*,
     security::ClusterSecret,
 };
-use runtime::{net::Stream, simulation::allocation::CountingAllocator, sync::Lock, time};
+use runtime::{
+    net::Stream,
+    simulation::allocation::CountingAllocator,
+    sync::{Lock, LockRank},
+    time,
+};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tracing::{Dispatch, subscriber::NoSubscriber};
 
@@ -269,7 +274,7 @@ fn run_with_subject<F: Future<Output = Subject> + 'static>(
     run(seed, || async {
         // With a single subscriber, `tracing` lets another test's thread disable a log statement for all threads.
         let _second = Dispatch::new(NoSubscriber::new());
-        let log = Arc::new(Lock::new(u8::MAX, Vec::new()));
+        let log = Arc::new(Lock::new(LockRank::Innermost, Vec::new()));
         let _guard = tracing::subscriber::set_default(LogLines(log.clone()));
         test(Subject::start(log).await).await.assert_no_violations();
     });

@@ -8,7 +8,7 @@ use client::{
 };
 use protocol::{error_code::ErrorCode, ids::PartitionIndex};
 use runtime::{
-    sync::Lock,
+    sync::{Lock, LockRank},
     task::{self, JoinHandle},
     time,
 };
@@ -115,7 +115,7 @@ fn group_skips_no_record_after_member_crash_and_coordinator_failover() {
     for seed in 51..54 {
         run(seed, || async {
             let (mut cluster, producer) = cluster().await;
-            let reads: Reads = Arc::new(Lock::new(10, BTreeMap::new()));
+            let reads: Reads = Arc::new(Lock::new(LockRank::Outermost, BTreeMap::new()));
             let (_one, first) = reading("one", &reads, consumer_protocol());
             produce_round(&producer).await;
             let (_two, second) = reading("two", &reads, consumer_protocol());
@@ -157,7 +157,7 @@ fn group_changes_protocol_only_when_empty_if_migration_is_disabled() {
     run(55, || async {
         let (_cluster, producer) = cluster_with("Disabled").await;
         produce_round(&producer).await;
-        let reads: Reads = Arc::new(Lock::new(10, BTreeMap::new()));
+        let reads: Reads = Arc::new(Lock::new(LockRank::Outermost, BTreeMap::new()));
         let (reading, member) = reading("before", &reads, classic());
         await_balanced(&[&member]).await;
         await_consumed(&reads, 1).await;
@@ -189,7 +189,7 @@ fn group_upgrades_and_downgrades_online_while_consuming() {
     for seed in 56..58 {
         run(seed, || async {
             let (_cluster, producer) = cluster().await;
-            let reads: Reads = Arc::new(Lock::new(10, BTreeMap::new()));
+            let reads: Reads = Arc::new(Lock::new(LockRank::Outermost, BTreeMap::new()));
             let (one, first) = reading("one", &reads, classic());
             let (two, second) = reading("two", &reads, classic());
             await_balanced(&[&first, &second]).await;

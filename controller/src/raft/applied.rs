@@ -6,11 +6,8 @@
 use bytes::Bytes;
 use metadata::image::Image;
 use protocol::ids::MetadataOffset;
-use runtime::sync::{Lock, watch};
+use runtime::sync::{Lock, LockRank, watch};
 use std::{collections::VecDeque, sync::Arc};
-
-/// The lock rank of the applied state. No other lock is taken while this one is held.
-const RANK: u8 = 41;
 
 /// A handle to the applied metadata. Clones share the state.
 #[derive(Clone)]
@@ -80,7 +77,7 @@ impl Default for AppliedMetadata {
     fn default() -> Self {
         let state = State { image: Image::default(), recent: RecentRecords::default() };
         let (end, _) = watch::channel(MetadataOffset(0));
-        Self(Arc::new(Shared { state: Lock::new(RANK, state), end }))
+        Self(Arc::new(Shared { state: Lock::new(LockRank::AppliedMetadata, state), end }))
     }
 }
 

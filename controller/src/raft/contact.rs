@@ -7,20 +7,17 @@ use openraft::{
     raft::{AppendEntriesRequest, AppendEntriesResponse},
 };
 use runtime::{
-    sync::Lock,
+    sync::{Lock, LockRank},
     time::{self, Instant},
 };
 use std::time::Duration;
-
-/// No other lock is taken while this one is held.
-const CONTACT_RANK: u8 = 46;
 
 /// When this controller last accepted a leader's message. `None` until its log first has all committed entries.
 pub(super) struct LeaderContact(Lock<Option<Instant>>);
 
 impl Default for LeaderContact {
     fn default() -> Self {
-        Self(Lock::new(CONTACT_RANK, None))
+        Self(Lock::new(LockRank::LeaderContact, None))
     }
 }
 

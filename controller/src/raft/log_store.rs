@@ -24,14 +24,11 @@ use openraft::{
 use runtime::{
     disk::Disk,
     rand,
-    sync::{Lock, LockGuard, oneshot},
+    sync::{Lock, LockGuard, LockRank, oneshot},
     task, time,
 };
 use segments::{ActiveSegment, SealedSegment, SegmentDirectory};
 use std::{collections::VecDeque, fmt::Debug, io, ops::RangeBounds, sync::Arc, time::Duration};
-
-/// The lock rank of the log. No other lock is taken while this one is held.
-const RANK: u8 = 40;
 
 /// The maximum bytes of entries in one AppendEntries request, unless a single entry is larger.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -107,7 +104,8 @@ impl LogStore {
         let directory = SegmentDirectory::create(disk, path).await?;
         let segments::RecoveredLog { contents, active, sealed } = directory.open(identity).await?;
         let state = State { contents, active, sealed, waiters: Vec::new(), syncing: false, failed: None };
-        let (state, backoff) = (Lock::new(RANK, state), Lock::new(RANK, ElectionBackoff::default()));
+        let (state, backoff) =
+            (Lock::new(LockRank::RaftLog, state), Lock::new(LockRank::RaftLog, ElectionBackoff::default()));
         Ok(Self(Arc::new(Shared { directory, segment_bytes, state, backoff })))
     }
 

@@ -32,15 +32,13 @@ use protocol::{
 };
 use runtime::{
     rand,
-    sync::{Lock, Notify},
+    sync::{Lock, LockRank, Notify},
     task,
     time::{self, Instant},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{sync::Arc, time::Duration};
 
-/// The lock rank of a link's state. No other lock is taken while this one is held.
-const RANK: u8 = 43;
 /// The largest message, in bytes, that shares a connection with heartbeats.
 const SHARED_BYTES_MAX: usize = 8 << 10;
 /// The minimum network and disk throughput that timeouts assume, in bytes per second.
@@ -99,7 +97,13 @@ enum LinkState {
 impl Link {
     /// Creates a link, which connects on first use.
     pub fn new(target: LinkTarget, options: PeerOptions, voter: Arc<LocalVoter>) -> Self {
-        Self { target, options, voter, state: Lock::new(RANK, LinkState::Closed(None)), changed: Notify::new() }
+        Self {
+            target,
+            options,
+            voter,
+            state: Lock::new(LockRank::RaftLinks, LinkState::Closed(None)),
+            changed: Notify::new(),
+        }
     }
 
     /// Returns the controller that the link was created for.

@@ -11,14 +11,11 @@ use super::{
 use futures_util::future::join_all;
 use openraft::RaftNetworkFactory;
 use protocol::{ids::BrokerId, internal::RaftMessageType};
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
-
-/// The lock rank of the table of links. No other lock is taken while this one is held.
-const RANK: u8 = 43;
 
 /// The links to the other controllers. Clones share them.
 #[derive(Clone)]
@@ -41,7 +38,7 @@ pub struct Survey {
 impl Peers {
     /// Creates the table. Connections are opened on first use.
     pub fn new(options: PeerOptions, voter: Arc<LocalVoter>) -> Self {
-        Self { options, voter, links: Arc::new(Lock::new(RANK, BTreeMap::new())) }
+        Self { options, voter, links: Arc::new(Lock::new(LockRank::RaftLinks, BTreeMap::new())) }
     }
 
     fn link(&self, target: LinkTarget) -> Link {

@@ -29,13 +29,10 @@ use protocol::ids::MetadataOffset;
 use runtime::{
     disk::Disk,
     observe::emit,
-    sync::{AsyncMutex, Lock},
+    sync::{AsyncMutex, Lock, LockRank},
     task,
 };
 use std::{io, sync::Arc};
-
-/// The lock rank of the applied position. No other lock is taken while this one is held.
-const RANK: u8 = 42;
 
 /// A handle to the state machine. Clones share the state.
 #[derive(Clone)]
@@ -124,14 +121,14 @@ impl StateMachine {
         metadata_versions: FeatureRange,
     ) -> io::Result<Self> {
         let (disk, file) = (disk.clone(), format!("{directory}/snapshot"));
-        let (covered, voters) = (AsyncMutex::new(None), Lock::new(RANK, VoterSet::default()));
+        let (covered, voters) = (AsyncMutex::new(None), Lock::new(LockRank::RaftStateMachine, VoterSet::default()));
         let mut snapshots = SnapshotFile { disk, file, covered, voters, first_membership: None };
         if let Some(Snapshot { meta, .. }) = snapshots.read()? {
             snapshots.covered = AsyncMutex::new(meta.last_log_id);
             let membership = meta.last_membership.membership();
             snapshots.first_membership = membership.voter_ids().next().map(|_| membership.clone());
         }
-        let position = Lock::new(RANK, AppliedPosition::default());
+        let position = Lock::new(LockRank::RaftStateMachine, AppliedPosition::default());
         Ok(Self(Arc::new(Shared {
             applied: AppliedMetadata::default(),
             position,

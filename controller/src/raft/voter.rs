@@ -17,7 +17,7 @@ use protocol::ids::BrokerId;
 use requests::address::is_loopback;
 use runtime::{
     disk::Disk,
-    sync::{Lock, ShutdownTrigger, shutdown, watch},
+    sync::{Lock, LockRank, ShutdownTrigger, shutdown, watch},
 };
 use std::{
     collections::BTreeMap,
@@ -27,9 +27,6 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
-
-/// The lock rank of the mismatch table. No other lock is taken while this one is held.
-const RANK: u8 = 44;
 
 /// The reason why two controllers must not exchange Raft messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -182,15 +179,15 @@ impl LocalVoter {
             quorum,
             is_dynamic: AtomicBool::new(is_dynamic),
             server: OnceLock::new(),
-            advertised: Lock::new(RANK, BTreeMap::new()),
-            caller: Lock::new(RANK, None),
+            advertised: Lock::new(LockRank::Voter, BTreeMap::new()),
+            caller: Lock::new(LockRank::Voter, None),
             loopback_warning: std::sync::Once::new(),
             stored,
             had_voters_file,
             disk: disk.clone(),
             log,
             applied,
-            mismatches: Lock::new(RANK, BTreeMap::new()),
+            mismatches: Lock::new(LockRank::Voter, BTreeMap::new()),
             second_quorum_warning: std::sync::Once::new(),
             participation: watch::channel(if is_voting { Participation::Voting } else { Participation::Discovering }).0,
             failure: watch::channel(None).0,

@@ -14,14 +14,12 @@ use protocol::{
 };
 use requests::node_security::NodeSecurity;
 use runtime::{
-    sync::Lock,
+    sync::{Lock, LockRank},
     time::{self, Instant},
 };
 use security::{ClientSecurity, SecurityConfigError};
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
-/// The lock rank of the prober. No other lock is taken while this one is held.
-const RANK: u8 = 46;
 /// If a broker is still unfenced this long after it refused a connection, it was alive when it refused.
 const FENCED_WITHIN: Duration = Duration::from_secs(2);
 /// The connect timeout and the request timeout of a probe.
@@ -79,7 +77,7 @@ impl BrokerProber {
             request,
             login,
             inter_broker_listener: config.inter_broker_listener.clone(),
-            reachability: Lock::new(RANK, BTreeMap::new()),
+            reachability: Lock::new(LockRank::BrokerProbes, BTreeMap::new()),
         }
     }
 

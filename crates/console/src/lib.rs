@@ -34,8 +34,6 @@ use std::{collections::BTreeMap, io, sync::Arc};
 
 /// The port of the console of a cluster at Kafka's default port.
 pub const DEFAULT_PORT: u16 = 9642;
-/// The rank of every lock in this crate. No other lock is taken while one is held.
-const RANK: u8 = 200;
 /// The number of searches, exports and live tails that may run at once, which bounds their memory.
 const SEARCHES_MAX: usize = 8;
 

@@ -10,14 +10,14 @@ mod groups;
 mod nodes;
 
 use crate::{
-    ConsoleOptions, RANK,
+    ConsoleOptions,
     history::ClusterHistory,
     snapshot::{BacklogSnapshot, ClusterSnapshot, GroupsSnapshot},
 };
 use client::{BrokerId, ClusterOptions};
 use futures_util::future::BoxFuture;
 use runtime::{
-    sync::{Lock, Shutdown, watch},
+    sync::{Lock, LockRank, Shutdown, watch},
     task,
     time::{self, Instant},
 };
@@ -75,9 +75,9 @@ impl Monitor {
             cluster: watch::channel(Arc::default()).0,
             groups: watch::channel(Arc::default()).0,
             backlog: watch::channel(Arc::default()).0,
-            history: Lock::new(RANK, ClusterHistory::default()),
-            last_visit: Lock::new(RANK, None),
-            viewed_groups: Lock::new(RANK, VecDeque::new()),
+            history: Lock::new(LockRank::Console, ClusterHistory::default()),
+            last_visit: Lock::new(LockRank::Console, None),
+            viewed_groups: Lock::new(LockRank::Console, VecDeque::new()),
             refreshes: watch::channel(()).0,
         });
         let pacer = || Pacer { monitor: monitor.clone(), refreshes: monitor.refreshes.subscribe() };

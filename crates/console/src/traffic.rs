@@ -4,7 +4,7 @@
 //! Each partition has one record in flight, so its numbers are acknowledged in order. One consumer verifies them. A
 //! second one is a member of a group, which gives the other pages a lag and rebalances.
 
-use crate::{RANK, monitor::Monitor};
+use crate::monitor::Monitor;
 use client::{
     Admin, Cluster, Consumer, ConsumerError, ConsumerOptions, ConsumerRecord, ErrorCode, GroupOptions, NewTopic,
     PartitionIndex, PartitionName, Producer, ProducerOptions, ProducerRecord, RecordHeader, consumer::PositionError,
@@ -12,7 +12,7 @@ use client::{
 use futures_util::future::join_all;
 use runtime::{
     rand,
-    sync::{AsyncMutex, Lock, Shutdown, ShutdownTrigger, shutdown},
+    sync::{AsyncMutex, Lock, LockRank, Shutdown, ShutdownTrigger, shutdown},
     task::{self, JoinHandle},
     time::{self, Instant},
 };
@@ -96,7 +96,7 @@ impl TrafficLedger {
 
 impl SampleTraffic {
     pub(crate) fn new() -> Self {
-        Self { run: AsyncMutex::new(None), ledger: Arc::new(Lock::new(RANK, TrafficLedger::default())) }
+        Self { run: AsyncMutex::new(None), ledger: Arc::new(Lock::new(LockRank::Console, TrafficLedger::default())) }
     }
 
     pub(crate) fn report(&self) -> TrafficReport {

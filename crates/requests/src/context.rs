@@ -19,7 +19,11 @@ use protocol::{
     ids::BrokerId,
     messages::{Encodable, HeaderVersion},
 };
-use runtime::{net::BodySlice, sync::Lock, time::Instant};
+use runtime::{
+    net::BodySlice,
+    sync::{Lock, LockRank},
+    time::Instant,
+};
 use std::{
     collections::BTreeSet,
     future::Future,
@@ -34,9 +38,6 @@ use std::{
 
 /// The number of characters after which a name that the client chose is truncated in the log.
 const LOGGED_MAX: usize = 300;
-
-/// The rank of a connection's lock. No other lock is taken under it.
-const RANK: u8 = 95;
 
 /// The state that all requests of one connection share.
 pub struct ConnectionInfo {
@@ -170,7 +171,7 @@ impl ConnectionInfo {
         metrics: Arc<ServerMetrics>,
     ) -> Self {
         let (heartbeat_senders, no_wait_before_ms, muted_until_ns) =
-            (Lock::new(RANK, BTreeSet::new()), 0.into(), 0.into());
+            (Lock::new(LockRank::ServerConnection, BTreeSet::new()), 0.into(), 0.into());
         Self {
             listener,
             plane,

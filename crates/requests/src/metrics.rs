@@ -8,7 +8,10 @@ use protocol::{
     api::{API_TABLE, Api},
     error_code::ErrorCode,
 };
-use runtime::{histogram::LatencyHistogram, sync::Lock};
+use runtime::{
+    histogram::LatencyHistogram,
+    sync::{Lock, LockRank},
+};
 use std::{
     collections::BTreeMap,
     fmt,
@@ -24,8 +27,6 @@ const KAFKA_KEYS: usize = 128;
 /// The first of gregor's internal API keys.
 const INTERNAL_KEYS_FROM: usize = 20_000;
 const INTERNAL_KEYS: usize = 16;
-/// No other lock is acquired while one of this module's is held.
-const LOCK_RANK: u8 = u8::MAX;
 
 /// The counters of all listeners of one broker or one controller.
 pub struct ServerMetrics {
@@ -58,8 +59,8 @@ impl Default for ServerMetrics {
         Self {
             apis: (0..KAFKA_KEYS + INTERNAL_KEYS).map(|_| ApiMetrics::default()).collect(),
             opened: AtomicU64::default(),
-            closed: Lock::new(LOCK_RANK, BTreeMap::new()),
-            budgets: Lock::new(LOCK_RANK, BTreeMap::new()),
+            closed: Lock::new(LockRank::Innermost, BTreeMap::new()),
+            budgets: Lock::new(LockRank::Innermost, BTreeMap::new()),
         }
     }
 }

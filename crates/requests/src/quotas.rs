@@ -6,14 +6,11 @@
 use metadata::{config::Properties, image::SecurityImage};
 use protocol::quota::{EntityName, QuotaEntity, QuotaKind};
 use runtime::{
-    sync::Lock,
+    sync::{Lock, LockRank},
     time::{self, Instant},
 };
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
-/// The lock ranks of the table of buckets, and of a bucket, which may be locked under the table.
-const TABLE_RANK: u8 = 94;
-const BUCKET_RANK: u8 = 95;
 /// Unused buckets are removed when the table has doubled, and has at least this size.
 const SWEEP_SIZE_MIN: usize = 64;
 /// Ids that agree in this many characters share a bucket. A client chooses its id, which is also a metric's label.
@@ -53,7 +50,7 @@ pub struct Quota {
 impl Quota {
     fn new(rate: f64, burst: Duration) -> Self {
         let bucket = Bucket { used: 0.0, rate, updated_at: time::now(), throttled: Duration::ZERO };
-        Self { burst, bucket: Arc::new(Lock::new(BUCKET_RANK, bucket)) }
+        Self { burst, bucket: Arc::new(Lock::new(LockRank::QuotaBucket, bucket)) }
     }
 
     /// Records usage, and returns how long the client must pause to be within the quota again.
@@ -138,7 +135,7 @@ impl QuotaManager {
         Self {
             burst: window("quota.window.num", "quota.window.size.seconds", 1),
             mutation_burst: window("controller.quota.window.num", "controller.quota.window.size.seconds", 0),
-            table: Lock::new(TABLE_RANK, QuotaTable::default()),
+            table: Lock::new(LockRank::QuotaTable, QuotaTable::default()),
         }
     }
 

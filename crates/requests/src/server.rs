@@ -45,14 +45,12 @@ use protocol::{
 use registry::ConnectionRegistry;
 use runtime::{
     net::Listener,
-    sync::{Lock, ShutdownTrigger, shutdown},
+    sync::{Lock, LockRank, ShutdownTrigger, shutdown},
     task::{self, JoinHandle},
 };
 use security::ListenerSecurity;
 use std::{sync::Arc, time::Duration};
 
-/// The rank of the server's locks. Only a holder's lock in `budget` is taken under another.
-const RANK: u8 = 50;
 /// The memory budget if `queued.max.request.bytes` sets none.
 const QUEUED_BYTES_DEFAULT: usize = 256 << 20;
 
@@ -210,7 +208,7 @@ impl SocketServer {
             node_budget: budget("nodes"),
             options: options.clone(),
         };
-        Self { shared: Arc::new(shared), stop: shutdown().0, accepting: Lock::new(RANK, Vec::new()) }
+        Self { shared: Arc::new(shared), stop: shutdown().0, accepting: Lock::new(LockRank::Server, Vec::new()) }
     }
 
     /// Accepts connections on a listener until the server stops.

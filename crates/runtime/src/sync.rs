@@ -4,10 +4,12 @@
 //! process-wide random source, so this crate has its own [`watch`].
 
 mod lock;
+mod lock_rank;
 mod shutdown;
 pub mod watch;
 
 pub use lock::{Lock, LockGuard};
+pub use lock_rank::LockRank;
 pub use shutdown::{Shutdown, ShutdownTrigger, shutdown};
 pub use tokio::sync::{
     AcquireError, Mutex as AsyncMutex, MutexGuard as AsyncMutexGuard, Notify, OnceCell,

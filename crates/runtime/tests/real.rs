@@ -234,7 +234,7 @@ fn panic_is_fatal_only_under_lock_or_in_critical_task() {
         assert_eq!(FATAL.load(SeqCst), 0);
         assert!(spawn_critical("panicking", async { panic!("in a critical task") }).await.is_err());
         assert_eq!(FATAL.load(SeqCst), 1);
-        let lock = gregor_runtime::sync::Lock::new(1, 0);
+        let lock = gregor_runtime::sync::Lock::new(gregor_runtime::sync::LockRank::Outermost, 0);
         assert!(spawn("panicking", async move { assert_eq!(*lock.lock(), 1, "under a lock") }).await.is_err());
         assert_eq!(FATAL.load(SeqCst), 2);
     });

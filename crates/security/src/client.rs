@@ -1,7 +1,6 @@
 //! How a client, or a node that connects to another node, encrypts and authenticates its connections.
 
 use crate::{
-    RANK,
     sasl::SaslLogin,
     settings::{SecurityConfigError, SecuritySettings},
     tls::{self, Reloadable},
@@ -9,7 +8,7 @@ use crate::{
 use protocol::security::SecurityProtocol;
 use runtime::{
     net::Stream,
-    sync::Lock,
+    sync::{Lock, LockRank},
     time::{self, Instant},
 };
 use rustls::ClientConfig;
@@ -50,7 +49,7 @@ impl ClientSecurity {
         let tls =
             protocol.uses_tls().then(|| Reloadable::new(settings, || tls::client_config(settings))).transpose()?;
         let login = protocol.uses_sasl().then(|| SaslLogin::load(settings, mechanism_key)).transpose()?;
-        let security = Self { protocol, tls, login, warned_at: Lock::new(RANK, None) };
+        let security = Self { protocol, tls, login, warned_at: Lock::new(LockRank::Credentials, None) };
         Ok((protocol != SecurityProtocol::Plaintext).then(|| Arc::new(security)))
     }
 

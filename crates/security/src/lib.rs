@@ -26,6 +26,3 @@ pub use settings::{JAAS_FILE, SecurityConfigError, SecuritySettings};
 pub fn provider_name() -> &'static str {
     if aws_lc_rs::try_fips_mode().is_ok() { "AWS-LC FIPS" } else { "AWS-LC" }
 }
-
-/// The rank of this crate's locks. No other lock is taken under one of them.
-const RANK: u8 = 95;

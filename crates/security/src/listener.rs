@@ -1,7 +1,7 @@
 //! How one listener encrypts its connections and authenticates its clients.
 
 use crate::{
-    ClientSecurity, RANK,
+    ClientSecurity,
     certificate::CertificateInfo,
     principal_mapping::PrincipalMapping,
     sasl::{MECHANISMS, SaslLogin, ServerMechanism},
@@ -10,7 +10,11 @@ use crate::{
     tls::{self, ClientAuth, Reloadable, ServerTls},
 };
 use protocol::security::SecurityProtocol;
-use runtime::{net::Stream, sync::Lock, time};
+use runtime::{
+    net::Stream,
+    sync::{Lock, LockRank},
+    time,
+};
 use std::{
     io,
     sync::{Arc, atomic::AtomicU64},
@@ -224,7 +228,7 @@ impl ListenerTls {
             mapping: mapping.map_err(|reason| settings.error(MAPPING_RULES, reason))?,
             current: Reloadable::new(settings, || tls::server_config(settings, client_auth))?,
             client_auth,
-            warned_days: Lock::new(RANK, None),
+            warned_days: Lock::new(LockRank::Credentials, None),
         })
     }
 }

@@ -6,14 +6,13 @@
 mod verification;
 
 use crate::{
-    RANK,
     certificate::CertificateInfo,
     settings::{SecurityConfigError, SecuritySettings},
     stores::{self, KEYSTORE, TRUSTSTORE},
 };
 use aws_lc_rs::digest::{Context, SHA256};
 use protocol::security::RELOADABLE_KEYS;
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use rustls::{
     ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection, SupportedProtocolVersion,
     crypto::{CryptoProvider, aws_lc_rs::default_provider},
@@ -62,7 +61,7 @@ impl<T: Clone> Reloadable<T> {
         settings: &SecuritySettings,
         load: impl FnOnce() -> Result<T, SecurityConfigError>,
     ) -> Result<Self, SecurityConfigError> {
-        Ok(Self { state: Lock::new(RANK, (Loaded::new(settings, load)?, None)) })
+        Ok(Self { state: Lock::new(LockRank::Credentials, (Loaded::new(settings, load)?, None)) })
     }
 
     pub(crate) fn get(&self) -> T {

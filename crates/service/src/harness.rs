@@ -23,7 +23,7 @@ use instance::{InstanceAction, InstanceState};
 use protocol::ids::PartitionIndex;
 use proxy::subjects::TopicNames;
 use runtime::{
-    sync::{AsyncMutex, Lock, Notify, mpsc, watch},
+    sync::{AsyncMutex, Lock, LockRank, Notify, mpsc, watch},
     task, time,
 };
 use scenario::{Scenario, Workload, WorkloadKind, condition::Measure};
@@ -39,9 +39,6 @@ use std::{
     time::Duration,
 };
 use traffic::Traffic;
-
-/// The rank of the state's lock. Only that of the topic names is acquired while it is held.
-const RANK: u8 = 5;
 
 /// The counterpart of a service in one run. A timeline drives it as an [`ExternalService`].
 pub struct Harness(Arc<Shared>);
@@ -139,10 +136,10 @@ impl Harness {
             service,
             ports,
             commands,
-            state: Lock::new(RANK, state),
+            state: Lock::new(LockRank::ServiceHarness, state),
             updates: watch::channel(()).0,
             changed: Arc::default(),
-            topic_names: Lock::new(RANK + 1, TopicNames::default()),
+            topic_names: Lock::new(LockRank::ServiceTopicNames, TopicNames::default()),
             gate: AsyncMutex::new(()),
             reaction_time,
             in_flight: Arc::new(()),

@@ -20,7 +20,7 @@ use processes::Processes;
 use proxy::{FrameSink, FrameSource, Frames};
 use runtime::{
     net::{Listener, Stream},
-    sync::{Lock, mpsc},
+    sync::{Lock, LockRank, mpsc},
     task, time,
 };
 use scenario::Scenario;
@@ -37,8 +37,6 @@ use std::{
 /// The address of every port.
 pub const LOOPBACK: &str = "127.0.0.1";
 
-/// The rank of the host's locks, none of which is held while another is acquired.
-const RANK: u8 = 212;
 /// The recording and the simulated disks keep all requests in memory.
 const REQUEST_BYTES_MAX: usize = 128 << 20;
 /// What a small request costs in memory, in bytes.
@@ -80,7 +78,7 @@ impl Host {
         let ((commands, commanded), (reported, events)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let sockets = Arc::new(Sockets {
             events: reported.clone(),
-            connections: Lock::new(RANK, BTreeMap::new()),
+            connections: Lock::new(LockRank::ServiceHost, BTreeMap::new()),
             last_id: AtomicU64::new(0),
             request_bytes: AtomicUsize::new(0),
         });

@@ -8,7 +8,7 @@ use crate::{error::LogError, event::LogEvent, leader_epochs::LeaderEpochs};
 use protocol::ids::{Offset, TopicPartition, WallMillis};
 use runtime::{
     disk::{Disk, File},
-    sync::{AsyncMutex, Lock, Notify},
+    sync::{AsyncMutex, Lock, LockRank, Notify},
     task::{self, JoinHandle},
 };
 use std::{
@@ -25,9 +25,6 @@ use std::{
 
 /// The checkpoint file that stores a log's [`LeaderEpochs`].
 pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
-
-/// The rank of the state lock: it may be taken under a partition's lock, and no other lock is taken under it.
-const RANK: u8 = 200;
 
 /// A pending fsync that owns the files it needs. It starts when it is first awaited, and then runs to completion in its
 /// own task even if the caller stops waiting: the kernel reports a write error only once, so a retry could succeed
@@ -188,7 +185,7 @@ impl Durability {
             offline: AtomicBool::new(false),
             failed: AtomicBool::new(false),
             sync_pending: AtomicBool::new(false),
-            state: Lock::new(RANK, state),
+            state: Lock::new(LockRank::Durability, state),
             writing_epochs: AsyncMutex::new(()),
             task_ended: Notify::new(),
         })

@@ -20,7 +20,7 @@ use crate::{LocalNode, SupervisorError};
 use proxy::subjects::TopicNames;
 use runtime::{
     net::{Listener, Stream},
-    sync::{Lock, Shutdown, mpsc, oneshot},
+    sync::{Lock, LockRank, Shutdown, mpsc, oneshot},
     task::{self, JoinHandle},
     time,
 };
@@ -31,8 +31,6 @@ use std::{sync::Arc, time::Duration};
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// A port that neither accepts nor refuses for this long belongs to a paused node with a full backlog.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
-/// The rank of this crate's locks. Only that of the topic names is acquired while another is held.
-pub(crate) const RANK: u8 = 210;
 
 /// The proxy in front of all nodes of a cluster.
 pub struct Proxy {
@@ -67,10 +65,10 @@ impl Proxy {
             network: NetworkFaults::default(),
             faults: RequestFaults::default(),
             log: RequestLog::default(),
-            topic_names: Lock::new(RANK + 1, TopicNames::default()),
+            topic_names: Lock::new(LockRank::ProxyTopicNames, TopicNames::default()),
             encryption,
             stop,
-            acceptors: Lock::new(RANK, Vec::new()),
+            acceptors: Lock::new(LockRank::Supervisor, Vec::new()),
         })
     }
 

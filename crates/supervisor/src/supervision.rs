@@ -11,13 +11,13 @@ use crate::{
     DIRECTORY_VARIABLE, LocalCluster, NodeState, SupervisorError, control,
     detached::{DetachedProcess, SupervisorLock},
     files,
-    proxy::{CLIENTS, FaultStatus, Link, LinkFault, Proxy, RANK, links},
+    proxy::{CLIENTS, FaultStatus, Link, LinkFault, Proxy, links},
 };
 use client::Connection;
 use futures_util::future::try_join_all;
 use runtime::{
     net::Listener,
-    sync::{AsyncMutex, AsyncMutexGuard, Lock, ShutdownTrigger, shutdown},
+    sync::{AsyncMutex, AsyncMutexGuard, Lock, LockRank, ShutdownTrigger, shutdown},
     task,
 };
 use serde::Deserialize;
@@ -81,11 +81,11 @@ impl Supervisor {
             Err(_) => Listener::bind("127.0.0.1:0").await?,
         };
         let supervisor = Arc::new(Self {
-            cluster: Lock::new(RANK, Arc::new(cluster)),
+            cluster: Lock::new(LockRank::Supervisor, Arc::new(cluster)),
             proxy,
             address: format!("http://localhost:{}", listener.local_address().port()),
             starting: AsyncMutex::new(true),
-            connections: Lock::new(RANK, BTreeMap::new()),
+            connections: Lock::new(LockRank::Supervisor, BTreeMap::new()),
             stop,
             lock,
         });

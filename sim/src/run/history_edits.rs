@@ -14,7 +14,10 @@ use broker::event::ReplicaEvent;
 use controller::event::ControllerEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, Offset};
-use runtime::{observe::EventEnvelope, sync::Lock};
+use runtime::{
+    observe::EventEnvelope,
+    sync::{Lock, LockRank},
+};
 use std::{any::Any, sync::Arc};
 use storage::event::{AppendOrigin, LocatedLogEvent, LogEvent};
 
@@ -86,7 +89,7 @@ fn to_entry(envelope: &EventEnvelope, event: &dyn observe::Event) -> Option<Hist
 /// Runs a scenario that passes, and returns its events.
 fn clean_history(scenario: &str) -> History {
     let scenario = Scenario::parse(scenario).expect("the scenario is valid");
-    let history: Arc<Lock<History>> = Arc::new(Lock::new(255, Vec::new()));
+    let history: Arc<Lock<History>> = Arc::new(Lock::new(LockRank::Innermost, Vec::new()));
     let run = simulation::run(1, simulation::SimOptions::default(), {
         let history = Arc::clone(&history);
         move || {

@@ -9,7 +9,7 @@ use crate::{
 use broker::event::ReplicaEvent;
 use history::outcomes::OutcomeName;
 use protocol::ids::{Offset, TopicId};
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use std::{any::Any, collections::BTreeSet};
 
 #[derive(Default)]
@@ -28,7 +28,7 @@ struct Poll {
 }
 
 fn record(scenario: Scenario) -> (RunOutcome, History) {
-    let history: Arc<Lock<History>> = Arc::new(Lock::new(255, History::default()));
+    let history: Arc<Lock<History>> = Arc::new(Lock::new(LockRank::Innermost, History::default()));
     let run = simulation::run(scenario.seeds[0], simulation::SimOptions { buggify: false, ..Default::default() }, {
         let history = Arc::clone(&history);
         move || {

@@ -20,7 +20,7 @@ use protocol::{
 };
 use runtime::{
     observe, rand,
-    sync::{Lock, Shutdown},
+    sync::{Lock, LockRank, Shutdown},
     time,
 };
 use scenario::{DeliverySemantics, Scenario, Workload, WorkloadKind};
@@ -68,8 +68,6 @@ const SLOW_REVOKE_EVERY: u64 = 4;
 const SLOW_REVOKE_MS: std::ops::Range<u64> = 300..4_000;
 /// After one in this many commits, an at-most-once member crashes before it has processed all of the committed records.
 const CRASHES_EVERY: u64 = 20;
-/// The rank of the group progress lock. A consumer's lock is acquired while it is held.
-const RANK: u8 = 60;
 
 /// How a member commits offsets: synchronously, asynchronously, or by auto-commit.
 #[derive(Clone, Copy, PartialEq)]
@@ -107,7 +105,10 @@ pub(super) fn new_progress(scenario: &Scenario, workload: &Workload, cluster: Cl
     let members = scenario.clients().filter(is_member).count() as i32;
     let count = scenario.topic(&topic).map_or(0, |topic| topic.partitions);
     let partitions = (0..count).map(|index| PartitionName::new(&topic, PartitionIndex(index))).collect();
-    let (read, awaited) = (Lock::new(RANK, BTreeMap::new()), Lock::new(RANK, (members, partitions)));
+    let (read, awaited) = (
+        Lock::new(LockRank::GroupProgress, BTreeMap::new()),
+        Lock::new(LockRank::GroupProgress, (members, partitions)),
+    );
     Arc::new(GroupProgress { read, awaited, topic, cluster })
 }
 

@@ -12,14 +12,11 @@ use crate::replication::session::FetchSessionHandler;
 use crate::throttle::Throttle;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 use runtime::reachable;
-use runtime::sync::{Lock, Notify};
+use runtime::sync::{Lock, LockRank, Notify};
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Lock rank of a fetcher's partition map. A partition lock may be acquired under it.
-const RANK: u8 = 8;
 
 /// How long a throttled partition is excluded from fetches before the throttle is checked again.
 const THROTTLE_DELAY: Duration = Duration::from_millis(100);
@@ -86,7 +83,7 @@ impl FetchState {
 
 impl Default for FetcherPartitions {
     fn default() -> Self {
-        let partitions = Lock::new(RANK, PartitionMap::default());
+        let partitions = Lock::new(LockRank::FetcherPartitions, PartitionMap::default());
         Self { partitions, added: Notify::new(), additions: AdditionBatcher::default(), changes: Arc::default() }
     }
 }

@@ -13,7 +13,7 @@ use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis};
 use protocol::record_batch::BatchBuilder;
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use runtime::{task, time};
 use std::collections::BTreeMap;
 
@@ -85,7 +85,7 @@ impl RebalanceListener for RecordingListener {
 fn member(cluster: &FakeCluster, options: GroupOptions) -> (Consumer, RecordingListener) {
     let options = ConsumerOptions { group: Some(options), ..ConsumerOptions::default() };
     let consumer = Consumer::new(cluster.client(), options);
-    let listener = RecordingListener(Arc::new(Lock::new(10, Vec::new())));
+    let listener = RecordingListener(Arc::new(Lock::new(LockRank::Outermost, Vec::new())));
     consumer.set_rebalance_listener(Arc::new(listener.clone())).expect("the consumer has a group");
     consumer.subscribe([TOPIC]).expect("the consumer has a group");
     (consumer, listener)

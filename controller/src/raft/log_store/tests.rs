@@ -157,7 +157,7 @@ async fn crash_during(seed: u64, victim: usize) {
     let steps = steps(seed, 60);
     let disk = disk::SimDisk::new(seed);
     let node = simulation::add_node("controller", [10, 0, 0, 1].into());
-    let progress = Arc::new(Lock::new(1, (0, false)));
+    let progress = Arc::new(Lock::new(LockRank::Outermost, (0, false)));
     let (program_disk, program_steps, shared_progress) = (disk.clone(), steps.clone(), progress.clone());
     simulation::start(node, async move {
         let mut log = open(&program_disk).await.unwrap();

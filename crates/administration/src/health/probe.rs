@@ -11,7 +11,7 @@ use protocol::messages::{
     topic_name,
 };
 use runtime::{
-    sync::{Lock, mpsc},
+    sync::{Lock, LockRank, mpsc},
     task,
 };
 use std::{collections::BTreeMap, io::ErrorKind, sync::Arc, time::Duration};
@@ -19,8 +19,6 @@ use std::{collections::BTreeMap, io::ErrorKind, sync::Arc, time::Duration};
 /// A voter counts as silent if the leader has not heard from it for this long, which is the default of Kafka's
 /// `controller.quorum.fetch.timeout.ms`.
 const VOTER_SILENCE_MS: i64 = 2_000;
-/// The rank of the lock of the open connections. Only a connection's lock is taken while it is held.
-const RANK: u8 = 60;
 
 /// Whether the controller quorum has a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,7 +106,11 @@ impl ProbePlan {
     pub fn new(options: &ClusterOptions, timeout: Duration) -> Self {
         let mut options = options.clone();
         (options.connection.connect_timeout, options.connection.request_timeout) = (timeout, timeout);
-        Self { options, asks_quorum: false, connections: Arc::new(Lock::new(RANK, BTreeMap::new())) }
+        Self {
+            options,
+            asks_quorum: false,
+            connections: Arc::new(Lock::new(LockRank::HealthConnections, BTreeMap::new())),
+        }
     }
 
     /// Sends one request to an address, on the open connection or a new one. Does not retry.

@@ -21,7 +21,7 @@ use fault_injection::{FaultInjector, NodeFault};
 use metadata::config::duration;
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::{
-    sync::{Lock, Semaphore},
+    sync::{Lock, LockRank, Semaphore},
     task::{self, block_on_real},
     time::{self, Instant},
 };
@@ -41,8 +41,6 @@ const IN_FLIGHT_MAX: usize = 20_000;
 const TICK: Duration = Duration::from_millis(5);
 /// The interval between progress lines on a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// The rank of the ledger's lock. No other lock is acquired while it is held.
-const RANK: u8 = 200;
 /// The time for restoring the nodes and deleting the topics.
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The exit code after a signal: 128 plus the number of `SIGINT`.
@@ -275,7 +273,7 @@ impl VerifyArgs {
     }
 
     async fn verify(&self, target: &Target) -> Result<VerifyReport, CliError> {
-        let ledger = Arc::new(Lock::new(RANK, Ledger::default()));
+        let ledger = Arc::new(Lock::new(LockRank::Verification, Ledger::default()));
         let (cluster, topic) = (&target.session.cluster, &target.topics[0]);
         let injector = self.inject_faults(target, &ledger);
         let (sent, seconds) = self.write(cluster, topic, &ledger).await;

@@ -1,11 +1,11 @@
 //! The in-flight operations of a client process, whose outcome a kill leaves unknown.
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, RecordTag};
-use runtime::{observe, sync::Lock};
+use runtime::{
+    observe,
+    sync::{Lock, LockRank},
+};
 use std::{collections::BTreeMap, sync::Arc};
-
-/// The rank of the lock in [`PendingOperations`]. It is a leaf lock.
-const RANK: u8 = 95;
 
 /// The operations of a client that have not completed yet.
 #[derive(Clone)]
@@ -19,7 +19,7 @@ struct Pending {
 
 impl Default for PendingOperations {
     fn default() -> Self {
-        Self(Arc::new(Lock::new(RANK, Pending::default())))
+        Self(Arc::new(Lock::new(LockRank::ClientOperations, Pending::default())))
     }
 }
 

@@ -21,10 +21,10 @@
 //! - Small requests never wait, but they can have large responses, and delayed ones add up. Well above the limit, at
 //!   the ceiling, the largest holders are therefore closed too.
 
-use super::{RANK, ServerLimits};
+use super::ServerLimits;
 use crate::metrics::BudgetGauges;
 use runtime::{
-    sync::{Lock, Notify, OwnedSemaphorePermit, Semaphore},
+    sync::{Lock, LockRank, Notify, OwnedSemaphorePermit, Semaphore},
     time::{self, Instant},
 };
 use std::{
@@ -156,7 +156,7 @@ impl RequestBudget {
             ceiling: limit.saturating_add((limit / 2).max(limits.request_bytes_max).max(HEADROOM_BYTES_MIN)),
             gauges,
             active: AtomicI64::new(0),
-            holders: Lock::new(RANK, Holders::default()),
+            holders: Lock::new(LockRank::Server, Holders::default()),
             released: Notify::new(),
         })
     }
@@ -166,7 +166,7 @@ impl RequestBudget {
         let now = time::now();
         let holding =
             Holding { usage: MemoryUsage::default(), waiting_for: WaitingFor::Peer, stalls_at: now, overdraft: None };
-        let holder = Arc::new(Holder { holding: Lock::new(RANK + 1, Some(holding)), stop });
+        let holder = Arc::new(Holder { holding: Lock::new(LockRank::MemoryHolding, Some(holding)), stop });
         let mut holders = self.holders.lock();
         let id = holders.next;
         holders.next += 1;

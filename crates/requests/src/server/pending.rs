@@ -5,15 +5,13 @@
 //! young, the new one is closed instead.
 
 use runtime::{
-    sync::{Lock, Notify},
+    sync::{Lock, LockRank, Notify},
     time::{self, Instant},
 };
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 /// The reason for closing a connection that gets no place, or loses it.
 pub(super) const TOO_MANY: &str = "too many connections are not authenticated";
-/// The lock's rank. No other lock is taken under it.
-const RANK: u8 = 95;
 
 /// The pending connections of one listener.
 pub(super) struct PendingConnections {
@@ -42,7 +40,7 @@ impl PendingConnections {
     /// Creates a set of at most `capacity` connections. One that is younger than `grace` is not replaced by another
     /// from its own address, so that a burst of real clients behind one address gets through.
     pub(super) fn new(capacity: usize, grace: Duration) -> Arc<Self> {
-        Arc::new(Self { capacity, grace, state: Lock::new(RANK, PendingState::default()) })
+        Arc::new(Self { capacity, grace, state: Lock::new(LockRank::ServerConnection, PendingState::default()) })
     }
 
     /// Returns a place for a new connection, if there is one.

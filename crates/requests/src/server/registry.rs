@@ -1,9 +1,9 @@
 //! The open connections of a server, and the limits on their number (`ConnectionQuotas`).
 
-use super::{RANK, ServerOptions};
+use super::ServerOptions;
 use crate::quotas::Quota;
 use metadata::config::effective::{ConfigLayers, broker_long, broker_value};
-use runtime::sync::{Lock, Notify};
+use runtime::sync::{Lock, LockRank, Notify};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -51,7 +51,11 @@ pub(super) struct ConnectionEntry {
 
 impl ConnectionRegistry {
     pub(super) fn new(options: Arc<ServerOptions>) -> Arc<Self> {
-        Arc::new(Self { options, open: Lock::new(RANK, OpenConnections::default()), released: Notify::new() })
+        Arc::new(Self {
+            options,
+            open: Lock::new(LockRank::Server, OpenConnections::default()),
+            released: Notify::new(),
+        })
     }
 
     /// Registers a connection, which does not count towards any limit yet.

@@ -284,6 +284,7 @@ mod tests {
     use super::*;
     use crate::{
         disk::{DiskLock, DiskWork, OpenMode},
+        sync::LockRank,
         task::block_on_real,
     };
     use std::sync::mpsc;
@@ -293,7 +294,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let disk = Disk::real_unchecked(root.path());
         let health = either!(&disk.0, Backend, real => real.health.clone(), _ => unreachable!());
-        let state = Arc::new(DiskLock::new(1, disk.clone(), "real", || "stand-in"));
+        let state = Arc::new(DiskLock::new(LockRank::Outermost, disk.clone(), "real", || "stand-in"));
         block_on_real(async {
             let (release, released) = mpsc::channel::<()>();
             let held = state.clone();

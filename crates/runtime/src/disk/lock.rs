@@ -1,7 +1,7 @@
 //! A lock that is held during calls on a disk, and whose holder may therefore never release it.
 
 use super::Disk;
-use crate::sync::{Lock, LockGuard};
+use crate::sync::{Lock, LockGuard, LockRank};
 use std::{
     cell::Cell,
     sync::{
@@ -9,9 +9,6 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
-
-/// The rank of the lock around the disk. No lock is taken under it.
-const DISK_RANK: u8 = u8::MAX;
 
 thread_local! {
     /// Inside [`DiskLock::unless_stalled`], whether a lock has given up.
@@ -22,7 +19,7 @@ thread_local! {
 /// is still blocked then, a *stand-in* takes the place of the value for good. The stand-in should behave as the value
 /// does after a disk failure.
 pub struct DiskLock<T> {
-    rank: u8,
+    rank: LockRank,
     value: Lock<T>,
     disk: Lock<Disk>,
     is_replaced: AtomicBool,
@@ -33,11 +30,11 @@ pub struct DiskLock<T> {
 
 impl<T> DiskLock<T> {
     /// Creates a lock of this rank. `new_stand_in` is called at most once.
-    pub fn new(rank: u8, disk: Disk, value: T, new_stand_in: impl Fn() -> T + Send + Sync + 'static) -> Self {
+    pub fn new(rank: LockRank, disk: Disk, value: T, new_stand_in: impl Fn() -> T + Send + Sync + 'static) -> Self {
         Self {
             rank,
             value: Lock::new(rank, value),
-            disk: Lock::new(DISK_RANK, disk),
+            disk: Lock::new(LockRank::Innermost, disk),
             is_replaced: AtomicBool::new(false),
             stand_in: OnceLock::new(),
             new_stand_in: Box::new(new_stand_in),

@@ -1,5 +1,6 @@
 //! A mutex with a rank, which enforces lock ordering.
 
+use super::LockRank;
 use crate::{fatal::PanicGuard, task::may_block};
 use std::{
     cell::RefCell,
@@ -20,14 +21,14 @@ const GIVE_UP_INTERVAL: Duration = Duration::from_millis(10);
 
 thread_local! {
     /// The rank and acquisition site of each lock that this thread holds.
-    static HELD: RefCell<Vec<(u8, &'static Location<'static>)>> = const { RefCell::new(Vec::new()) };
+    static HELD: RefCell<Vec<(LockRank, &'static Location<'static>)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A mutex for short, synchronous critical sections. It cannot be held across an await, because its guard is not
-/// `Send`. A thread that holds one may acquire only locks of a higher rank. Builds with debug assertions panic on a
-/// violation, which detects a potential deadlock even if it does not occur.
+/// `Send`. A thread that holds one may acquire only locks of a later [`LockRank`]. Builds with debug assertions
+/// panic on a violation, which detects a potential deadlock even if it does not occur.
 pub struct Lock<T> {
-    rank: u8,
+    rank: LockRank,
     value: Mutex<T>,
     waiters: Waiters,
 }
@@ -54,7 +55,7 @@ impl Drop for WakeWaiter<'_> {
 
 /// Exclusive access to a [`Lock`]'s value. Dropping the guard releases the lock.
 pub struct LockGuard<'a, T> {
-    rank: u8,
+    rank: LockRank,
     value: MutexGuard<'a, T>,
     before_release: Option<fn(&mut T)>,
     /// Dropped after `value`.
@@ -63,8 +64,8 @@ pub struct LockGuard<'a, T> {
 }
 
 impl<T> Lock<T> {
-    /// Creates a lock with this rank. A thread must acquire locks in strictly increasing rank order.
-    pub const fn new(rank: u8, value: T) -> Self {
+    /// Creates a lock with this rank.
+    pub const fn new(rank: LockRank, value: T) -> Self {
         let waiters = Waiters { count: AtomicUsize::new(0), gate: Mutex::new(()), released: Condvar::new() };
         Self { rank, value: Mutex::new(value), waiters }
     }
@@ -73,7 +74,7 @@ impl<T> Lock<T> {
     ///
     /// # Panics
     /// Panics if the lock is poisoned, because the value may be inconsistent. With debug assertions, also panics if
-    /// this thread holds a lock of the same or a higher rank.
+    /// this thread holds a lock of the same or a later rank.
     #[track_caller]
     pub fn lock(&self) -> LockGuard<'_, T> {
         if cfg!(debug_assertions) {
@@ -145,12 +146,12 @@ impl<T> Lock<T> {
     fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         match self.value.try_lock() {
             Ok(value) => Some(value),
-            Err(TryLockError::Poisoned(_)) => panic!("lock of rank {} is poisoned: its holder panicked", self.rank),
+            Err(TryLockError::Poisoned(_)) => panic!("lock of rank {:?} is poisoned: its holder panicked", self.rank),
             Err(TryLockError::WouldBlock) => {
                 #[cfg(feature = "simulation")]
                 assert!(
                     crate::simulation::current_process().is_none(),
-                    "lock of rank {} is held across an await or acquired twice: the simulation would deadlock",
+                    "lock of rank {:?} is held across an await or acquired twice: the simulation would deadlock",
                     self.rank
                 );
                 None
@@ -160,12 +161,12 @@ impl<T> Lock<T> {
 }
 
 #[track_caller]
-fn check_order(rank: u8, wanted_at: &Location<'_>) {
-    let highest = HELD.with_borrow(|held| held.iter().max_by_key(|(held, _)| *held).copied());
+fn check_order(rank: LockRank, wanted_at: &Location<'_>) {
+    let highest = HELD.with_borrow(|held| held.iter().max_by_key(|(held, _)| held.level()).copied());
     if let Some((held, taken_at)) = highest {
         assert!(
-            held < rank,
-            "lock order violation: acquiring rank {rank} at {wanted_at} while holding rank {held} from {taken_at}"
+            held.level() < rank.level(),
+            "lock order violation: acquiring {rank:?} at {wanted_at} while holding {held:?} from {taken_at}"
         );
     }
 }
@@ -226,7 +227,7 @@ mod tests {
 
     #[test]
     fn lock_allows_increasing_rank_order() {
-        let (low, high) = (Lock::new(1, 'a'), Lock::new(2, 'b'));
+        let (low, high) = (Lock::new(LockRank::Shard, 'a'), Lock::new(LockRank::Partition, 'b'));
         let first = low.lock();
         let second = high.lock();
         drop(first);
@@ -236,17 +237,17 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "acquiring rank 1 at")]
+    #[should_panic(expected = "acquiring Shard at")]
     fn lock_panics_when_rank_decreases() {
-        let (low, high) = (Lock::new(1, ()), Lock::new(2, ()));
+        let (low, high) = (Lock::new(LockRank::Shard, ()), Lock::new(LockRank::Partition, ()));
         let _high = high.lock();
         let _low = low.lock();
     }
 
     #[test]
-    #[should_panic(expected = "while holding rank 1 from")]
-    fn lock_panics_when_same_rank_is_held() {
-        let (one, other) = (Lock::new(1, ()), Lock::new(1, ()));
+    #[should_panic(expected = "while holding Producer from")]
+    fn lock_panics_when_same_level_is_held() {
+        let (one, other) = (Lock::new(LockRank::Producer, ()), Lock::new(LockRank::Consumer, ()));
         let _one = one.lock();
         let _other = other.lock();
     }

@@ -5,7 +5,7 @@ use gregor_runtime::{
     disk::{Disk, OpenMode},
     net::Listener,
     simulation::{self, CrashKind, SimFailure, SimOptions},
-    sync::{Lock, Notify, mpsc, oneshot, shutdown, watch},
+    sync::{Lock, LockRank, Notify, mpsc, oneshot, shutdown, watch},
     task, time,
 };
 use std::{
@@ -263,7 +263,7 @@ fn run_fails_when_virtual_time_limit_is_exceeded() {
 #[test]
 fn lock_panics_instead_of_hanging_when_held_across_await() {
     let outcome = simulation::run(1, SimOptions::default(), || async {
-        let lock = Arc::new(Lock::new(1, ()));
+        let lock = Arc::new(Lock::new(LockRank::Outermost, ()));
         let held = lock.clone();
         // The harness may hold a guard that is not `Send`; in a node's program this would not compile.
         let _guard = held.lock();

@@ -2,13 +2,16 @@
 
 use super::{OAUTHBEARER, PLAIN, SUPPORTED, is_equal, scram};
 use crate::{
-    RANK, jaas,
+    jaas,
     remote::DocumentSource,
     settings::{SecurityConfigError, SecuritySettings},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use protocol::security::ScramMechanism;
-use runtime::{sync::Lock, task, time};
+use runtime::{
+    sync::{Lock, LockRank},
+    task, time,
+};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -67,7 +70,7 @@ impl SaslLogin {
                 source: DocumentSource::new(settings, &key("sasl.oauthbearer.token.endpoint.url"))?,
                 authorization: format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))),
                 scope: value("sasl.oauthbearer.scope", "scope"),
-                cached: Lock::new(RANK, None),
+                cached: Lock::new(LockRank::Credentials, None),
             };
             return Ok(Self { mechanism, credentials: Credentials::Token(Arc::new(source)) });
         }
@@ -172,7 +175,7 @@ mod tests {
     fn token_source_backs_off_while_provider_is_down() {
         let settings = SecuritySettings::new([("url", "file:///no/such/token")]);
         let (source, now) = (DocumentSource::new(&settings, "url").unwrap(), time::wall_now());
-        let cached = Lock::new(RANK, Some(("old".to_owned(), now - 1, now + 3_600_000)));
+        let cached = Lock::new(LockRank::Credentials, Some(("old".to_owned(), now - 1, now + 3_600_000)));
         let tokens = TokenSource { source, authorization: String::new(), scope: None, cached };
         assert_eq!(tokens.token().unwrap(), "old");
         assert!(tokens.cached.lock().as_ref().unwrap().1 >= now + RENEWAL_BACKOFF_MS);

@@ -5,7 +5,6 @@
 
 use super::{OAUTHBEARER, SaslFailure, SaslStep};
 use crate::{
-    RANK,
     remote::DocumentSource,
     settings::{SecurityConfigError, SecuritySettings},
 };
@@ -14,7 +13,7 @@ use jsonwebtoken::{
     jwk::{Jwk, PublicKeyUse},
 };
 use runtime::{
-    sync::Lock,
+    sync::{Lock, LockRank},
     time::{self, Instant},
 };
 use serde_json::Value;
@@ -65,7 +64,7 @@ impl TokenValidator {
             subject_claim: settings.get(&key("sasl.oauthbearer.sub.claim.name")).unwrap_or("sub").to_owned(),
             skew_seconds: settings.number(&key("sasl.oauthbearer.clock.skew.seconds"), 30)?,
             cache: Lock::new(
-                RANK,
+                LockRank::Credentials,
                 KeyCache { keys: Arc::new([]), fetched_at: time::now(), is_stale: true, error: None },
             ),
         };

@@ -1,7 +1,9 @@
 //! Keeps the end of what processes print, in bounded memory.
 
-use super::RANK;
-use runtime::{sync::Lock, task, time};
+use runtime::{
+    sync::{Lock, LockRank},
+    task, time,
+};
 use std::{
     collections::VecDeque,
     io::{self, PipeWriter, Read},
@@ -20,7 +22,7 @@ pub struct OutputTail {
 
 impl OutputTail {
     pub fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { bytes: Lock::new(RANK, VecDeque::new()), bytes_max })
+        Arc::new(Self { bytes: Lock::new(LockRank::ServiceHost, VecDeque::new()), bytes_max })
     }
 
     pub fn append(&self, bytes: &[u8]) {

@@ -3,13 +3,13 @@
 //! An instance is a process with all that it starts, as a container is. When its first process ends, so do the others.
 
 use super::{
-    LOOPBACK, RANK,
+    LOOPBACK,
     output::OutputTail,
     watchdog::{self, DIRECTORY_VARIABLE, INSTANCE_VARIABLE, ROUND_INTERVAL, Watchdog},
 };
 use crate::gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult};
 use runtime::{
-    sync::{Lock, mpsc},
+    sync::{Lock, LockRank, mpsc},
     task,
 };
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpgid, kill_process, kill_process_group, waitid};
@@ -67,7 +67,10 @@ impl Processes {
             input: input.map(|lines| fs::write(&path, lines).map(|()| path)).transpose()?,
             output: ports.iter().map(|_| OutputTail::new(INSTANCE_BYTES_MAX)).collect(),
             events,
-            state: Lock::new(RANK + 1, ProcessTable { watchdog, groups: BTreeMap::new(), starts: BTreeMap::new() }),
+            state: Lock::new(
+                LockRank::ServiceProcesses,
+                ProcessTable { watchdog, groups: BTreeMap::new(), starts: BTreeMap::new() },
+            ),
         })
     }
 

@@ -1,6 +1,6 @@
 //! Request faults: what a test asks for, whether it can work, and which request gets it.
 
-use super::{RANK, RecordedRequest};
+use super::RecordedRequest;
 use crate::{SupervisorError, error::unknown};
 use protocol::{
     api::{API_TABLE, Api, Plane},
@@ -11,7 +11,7 @@ use proxy::{
     rejection::{self, Rejection, Selection},
     subjects::{self, GROUPS, PARTITION_LISTS, TRANSACTIONAL_ID},
 };
-use runtime::sync::{Lock, ShutdownTrigger, shutdown};
+use runtime::sync::{Lock, LockRank, ShutdownTrigger, shutdown};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -89,7 +89,7 @@ pub struct RequestFaults(Lock<(u64, BTreeMap<u64, ArmedFault>)>);
 
 impl Default for RequestFaults {
     fn default() -> Self {
-        Self(Lock::new(RANK, (0, BTreeMap::new())))
+        Self(Lock::new(LockRank::Supervisor, (0, BTreeMap::new())))
     }
 }
 

@@ -1,9 +1,9 @@
 //! The latest requests of clients. Each API has its own queue, so that polls and heartbeats displace nothing else.
 
-use super::{RANK, faults::find_api};
+use super::faults::find_api;
 use crate::SupervisorError;
 use proxy::subjects::Subjects;
-use runtime::sync::Lock;
+use runtime::sync::{Lock, LockRank};
 use serde::{Deserialize, Serialize, Serializer};
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -57,7 +57,7 @@ pub struct RequestLog(Lock<(u64, BTreeMap<&'static str, RequestQueue>)>);
 
 impl Default for RequestLog {
     fn default() -> Self {
-        Self(Lock::new(RANK, (0, BTreeMap::new())))
+        Self(Lock::new(LockRank::Supervisor, (0, BTreeMap::new())))
     }
 }
 

@@ -4,7 +4,7 @@
 //! Producers write transactions to one topic and abort a fifth of them. A pipeline copies that topic to a second one,
 //! exactly once. `read_committed` consumers follow both, and a last one reads them again from the beginning.
 
-use super::{Ledger, PROGRESS_INTERVAL, RANK, Target, VerifyArgs, progress};
+use super::{Ledger, PROGRESS_INTERVAL, Target, VerifyArgs, progress};
 use crate::output::{CliError, OutputFormat, print_json, table};
 use client::{
     Consumer, ConsumerOptions, GroupOptions, PartitionName, ProducerOptions,
@@ -22,7 +22,7 @@ use history::{
 use protocol::transaction::TransactionVersion;
 use runtime::{
     observe,
-    sync::{self, Lock, Shutdown},
+    sync::{self, Lock, LockRank, Shutdown},
     task::{self, JoinHandle, block_on_real},
     time,
 };
@@ -137,7 +137,7 @@ impl TransactionReport {
 
 /// Starts to check the events of the clients in this process. A commit counts as progress in the ledger.
 fn record_history(ledger: Arc<Lock<Ledger>>) -> Arc<Lock<TransactionHistory>> {
-    let history = Arc::new(Lock::new(RANK, TransactionHistory::default()));
+    let history = Arc::new(Lock::new(LockRank::Verification, TransactionHistory::default()));
     let recorded = history.clone();
     observe::subscribe_process(Box::new(move |_, event| {
         let event: &dyn Any = event;
@@ -180,7 +180,7 @@ impl VerifyArgs {
     }
 
     async fn verify_transactions(&self, target: &Target) -> Result<TransactionReport, CliError> {
-        let ledger = Arc::new(Lock::new(RANK, Ledger::default()));
+        let ledger = Arc::new(Lock::new(LockRank::Verification, Ledger::default()));
         let history = record_history(ledger.clone());
         let (cluster, topics) = (&target.session.cluster, &target.topics);
         let injector = self.inject_faults(target, &ledger);

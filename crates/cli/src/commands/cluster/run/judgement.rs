@@ -3,7 +3,10 @@
 use super::phases::PlayedRun;
 use history::outcomes::{FinalLog, OutcomeMeter, OutcomeName, Outcomes};
 use protocol::ids::BrokerId;
-use runtime::{observe, sync::Lock};
+use runtime::{
+    observe,
+    sync::{Lock, LockRank},
+};
 use sim::{
     event::{
         ClientEvent, MemberEvent, TransactionEvent,
@@ -14,9 +17,6 @@ use sim::{
     scenario::{AdminOperation, Scenario},
 };
 use std::{any::Any, sync::Arc};
-
-/// The rank of the history's lock. No other lock is acquired while it is held.
-const RANK: u8 = 220;
 
 /// An event of the client history.
 pub enum HistoryEvent {
@@ -34,7 +34,7 @@ pub struct HistoryRecorder(Arc<Lock<Vec<(u64, HistoryEvent)>>>);
 impl HistoryRecorder {
     /// Starts recording, until the process exits.
     pub fn start() -> Self {
-        let events = Arc::new(Lock::new(RANK, Vec::new()));
+        let events = Arc::new(Lock::new(LockRank::ClientHistory, Vec::new()));
         let recorded = events.clone();
         observe::subscribe_process(Box::new(move |envelope, event| {
             let event: &dyn Any = event;

@@ -15,7 +15,7 @@ use protocol::{
     },
 };
 use runtime::{
-    sync::{Lock, LockGuard, Shutdown},
+    sync::{Lock, LockGuard, LockRank, Shutdown},
     task, time,
 };
 use sim::scenario::{PartitionView, condition::Measure};
@@ -25,8 +25,6 @@ use supervisor::{LocalCluster, LocalNode, SupervisorError};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timestamp for which ListOffsets returns the high watermark.
 const LATEST: i64 = -1;
-/// The lock rank. No other lock is acquired while this one is held.
-const RANK: u8 = 215;
 
 /// The latest known state of a partition.
 #[derive(Clone, Debug)]
@@ -133,7 +131,7 @@ impl ClusterMonitor {
     /// # Errors
     /// The cluster's credentials cannot be read.
     pub fn start(cluster: &LocalCluster, shutdown: &Shutdown) -> Result<Self, SupervisorError> {
-        let monitor = Self(Arc::new(Lock::new(RANK, ObservedCluster::default())));
+        let monitor = Self(Arc::new(Lock::new(LockRank::ObservedCluster, ObservedCluster::default())));
         for node in cluster.brokers() {
             let (node, monitor, shutdown) = (node.clone(), monitor.clone(), shutdown.clone());
             let options = cluster.client_options()?.connection;

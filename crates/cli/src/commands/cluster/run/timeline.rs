@@ -2,7 +2,7 @@
 
 use super::{EventLog, TICK, monitor::ClusterMonitor, nodes::Nodes};
 use runtime::{
-    sync::{self, Lock, ShutdownTrigger},
+    sync::{self, Lock, LockRank, ShutdownTrigger},
     task, time,
 };
 use sim::{
@@ -14,9 +14,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
-
-/// The lock rank. No other lock is acquired while this one is held.
-const RANK: u8 = 216;
 
 /// What the steps of a timeline did.
 #[derive(Clone, Debug, Default)]
@@ -57,7 +54,7 @@ pub struct TimelinePlayer {
 impl TimelinePlayer {
     /// Creates a player whose timeline starts at the time zero of `log`.
     pub fn new(scenario: Scenario, nodes: Nodes, monitor: ClusterMonitor, log: EventLog) -> Self {
-        let result = Lock::new(RANK, TimelineResult::default());
+        let result = Lock::new(LockRank::PlayedTimeline, TimelineResult::default());
         Self { scenario, nodes, monitor, log, result, service: None, over: sync::shutdown().0 }
     }
 
