@@ -49,12 +49,12 @@ def one_partition(topic, partition):
     return pack(">i", 1) + string(topic) + pack(">ii", 1, partition)
 
 
-def produce(topic, records, partition=0, version=3):
-    return request(0, version, pack(">hhi", -1, -1, 30000) + one_partition(topic, partition) + pack(">i", len(records)) + records)
+def produce(topic, records, partition=0):
+    return request(0, 3, pack(">hhi", -1, -1, 30000) + one_partition(topic, partition) + pack(">i", len(records)) + records)
 
 
-def produce_error(response, version=3):
-    return unpack_from(">h", response, len(response) - (22 if version < 5 else 30))[0]
+def produce_error(response):
+    return unpack_from(">h", response, len(response) - 22)[0]
 
 
 def fetch(topic, offset, min_bytes=1, max_bytes=1 << 20, wait_ms=500):
