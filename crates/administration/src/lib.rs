@@ -8,4 +8,3 @@ pub mod consumer_groups;
 pub mod health;
 pub mod open_transactions;
 pub mod records;
-pub mod text;

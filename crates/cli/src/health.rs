@@ -63,9 +63,9 @@ pub fn print_verdict(health: &ClusterHealth) {
     }
     if problems.is_empty() {
         let partitions = health.topics.values().map(|topic| topic.partitions.len()).sum();
-        let mut facts = vec![output::count(health.brokers.len(), "broker")];
+        let mut facts = vec![output::counted(health.brokers.len(), "broker")];
         facts.extend(health.active_controller().map(|id| format!("active controller {id}")));
-        facts.extend((partitions > 0).then(|| format!("{} in sync", output::count(partitions, "partition"))));
+        facts.extend((partitions > 0).then(|| format!("{} in sync", output::counted(partitions, "partition"))));
         println!("healthy: {}", facts.join(", "));
     }
 }

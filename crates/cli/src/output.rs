@@ -1,6 +1,6 @@
 //! Command output: tables, JSON, progress and one-line error messages.
 
-pub use administration::text::{comma_list, count};
+pub use protocol::wording::{comma_list, counted};
 
 use comfy_table::{Table, presets};
 use serde::Serialize;

@@ -6,8 +6,9 @@ use crate::{
     scenario_file,
     snapshot::{ClusterSnapshot, GroupsSnapshot, NodeCondition, PartitionStatus},
 };
-use administration::{health::NodeState, text::count};
+use administration::health::NodeState;
 use client::{BrokerId, LeaderEpoch, PartitionName, TopicId, admin::GroupDescription};
+use protocol::wording::counted;
 use std::collections::{BTreeMap, VecDeque};
 
 /// How far the history reaches back.
@@ -243,7 +244,7 @@ impl ClusterHistory {
 }
 
 fn describe_change(before: Option<&GroupDescription>, after: &GroupDescription) -> Option<String> {
-    let members = count(after.members.len(), "member");
+    let members = counted(after.members.len(), "member");
     let Some(before) = before else { return (!after.members.is_empty()).then(|| format!("starts with {members}")) };
     let keeps_members = before.members.iter().map(|it| &it.member_id).eq(after.members.iter().map(|it| &it.member_id));
     let keeps_partitions =

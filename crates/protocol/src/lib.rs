@@ -21,3 +21,4 @@ pub mod security;
 pub mod security_errors;
 pub mod topic_name;
 pub mod transaction;
+pub mod wording;

@@ -1,5 +1,6 @@
 //! Pure. Errors in scenario files: where they are, and what to write instead.
 
+use protocol::wording;
 use std::fmt;
 use toml::{
     Spanned,
@@ -123,18 +124,8 @@ fn line_of(text: &str, position: usize) -> usize {
     1 + text.bytes().take(position).filter(|byte| *byte == b'\n').count()
 }
 
-/// Returns the valid word that `word` most likely misspells, if any is close.
-pub(crate) fn nearest<'a>(word: &str, valid: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let allowed = (word.chars().count() / 3).clamp(1, 3);
-    let distances = valid.into_iter().map(|one| (strsim::osa_distance(&word.to_lowercase(), &one.to_lowercase()), one));
-    distances.filter(|(distance, _)| *distance <= allowed).min().map(|(_, one)| one)
-}
-
 /// Describes an unknown word, with the nearest valid one or else with all of them.
 pub(crate) fn unknown<'a>(what: &str, word: &str, valid: impl IntoIterator<Item = &'a str>) -> String {
     let valid: Vec<&str> = valid.into_iter().collect();
-    match nearest(word, valid.iter().copied()) {
-        Some(nearest) => format!("unknown {what} '{word}': did you mean '{nearest}'?"),
-        None => format!("unknown {what} '{word}': write one of {}", valid.join(", ")),
-    }
+    wording::unknown(what, word, valid.iter().copied(), &format!("write one of {}", valid.join(", ")))
 }

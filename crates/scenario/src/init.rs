@@ -3,10 +3,11 @@
 use crate::{
     ClusterSpec, Defaults, PropertyMap, Scenario, TopicSpec,
     properties::{KeyUse, PropertyOwner},
-    standard::{counted, failover_seconds, quoted},
+    standard::{failover_seconds, quoted},
     topic::check_config,
 };
 use metadata::config::keys::{self, ConfigScope, KeyTreatment};
+use protocol::wording::counted;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The directory of the scenarios, in the user's project.

@@ -1,7 +1,8 @@
 //! Pure. Tables of Kafka properties, and which of their keys a run uses, replaces or does not model.
 
-use crate::{clients, error::nearest, quantity::Scalar};
+use crate::{clients, quantity::Scalar};
 use metadata::config::keys::{self, ConfigScope, KeyTreatment};
+use protocol::wording::nearest;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use std::{

@@ -8,6 +8,7 @@ use crate::{Bounds, ClusterSpec, Defaults, Expect, Scenario, TimeSpan, TimelineS
 use client::producer::Acks;
 use history::outcomes::{OutcomeName, Outcomes};
 use metadata::config::file::split_list;
+use protocol::wording::counted;
 use std::time::Duration;
 
 /// The topic of the standard scenarios.
@@ -131,14 +132,6 @@ impl ClusterShape {
 /// Returns a TOML string.
 pub(crate) fn quoted(text: &str) -> String {
     toml::Value::from(text).to_string()
-}
-
-/// Returns a count with its noun: `1 broker`, `3 brokers`.
-pub(crate) fn counted(count: impl TryInto<u64>, noun: &str) -> String {
-    match count.try_into().unwrap_or_default() {
-        1 => format!("1 {noun}"),
-        count => format!("{count} {noun}s"),
-    }
 }
 
 impl ClusterSpec {

@@ -8,6 +8,7 @@ use crate::{
     oracle::{Breach, Comparison, Mismatch, Observation, inputs_in},
 };
 use history::outcomes::OutcomeName;
+use protocol::wording::{counted_as, plural};
 use scenario::EFFECTS;
 use sim::{external::Paragraph, run::Finding};
 use std::{collections::BTreeSet, time::Duration};
@@ -34,10 +35,6 @@ pub struct Explanation {
     pub what: String,
     pub paragraphs: Vec<Paragraph>,
     pub finding: Option<Finding>,
-}
-
-pub fn counted(count: usize, one: &str, many: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { many })
 }
 
 /// Lists the first of some ids, and counts the rest.
@@ -109,7 +106,7 @@ impl Evidence<'_> {
             }
             Breach::AbortedRead => (aborted, "aborted record was processed", "aborted records were processed"),
             Breach::Reordered => {
-                let (first, count) = (&reordered[0], counted(reordered.len(), "output is", "outputs are"));
+                let (first, count) = (&reordered[0], counted_as(reordered.len(), "output is", "outputs are"));
                 let (id, place, behind) = (&first.id, place(&first.topic), &first.behind);
                 let records = format!("In {place}, {id} comes after {behind}, although it is earlier in the input.");
                 return (format!("{count} out of order"), records, Some(id));
@@ -130,8 +127,7 @@ impl Evidence<'_> {
             (&other.topic, other.expected, other.actual) == (&first.topic, first.expected, first.actual)
         };
         let alike: Vec<&String> = mismatches.iter().filter(alike).map(|mismatch| &mismatch.id).collect();
-        let (verb, outputs) =
-            (if alike.len() == 1 { "has" } else { "have" }, counted(first.actual as usize, "output", "outputs"));
+        let (verb, outputs) = (plural(alike.len(), "has", "have"), counted_as(first.actual, "output", "outputs"));
         let others = mismatches.iter().map(|mismatch| &mismatch.id).filter(|id| !alike.contains(id));
         let others = Some(listed(others)).filter(|ids| !ids.is_empty()).map(|ids| format!(" Also affected: {ids}."));
         let (ids, place, others) = (listed(alike), place(&first.topic), others.unwrap_or_default());
@@ -139,7 +135,7 @@ impl Evidence<'_> {
             (0, _) => format!("{ids} {verb} no output in {place}.{others}"),
             (_, expected) => format!("{ids} {verb} {outputs} in {place} instead of {expected}.{others}"),
         };
-        (counted(inputs_in(mismatches), one, many), records, Some(&first.id))
+        (counted_as(inputs_in(mismatches), one, many), records, Some(&first.id))
     }
 
     fn redelivered(&self) -> Vec<&String> {

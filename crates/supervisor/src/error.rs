@@ -67,13 +67,3 @@ impl From<ClientError> for SupervisorError {
         Self::new(if error.is_retriable() { FailureKind::TimedOut } else { FailureKind::Failed }, error)
     }
 }
-
-/// Describes an unknown name, with the most similar valid one if it looks like a typo, and otherwise with `advice`.
-pub(crate) fn unknown<'a>(what: &str, name: &str, valid: impl Iterator<Item = &'a str>, advice: &str) -> String {
-    let distance = |one: &str| strsim::damerau_levenshtein(&one.to_lowercase(), &name.to_lowercase());
-    let nearest = valid.map(|one| (distance(one), one)).min().filter(|(distance, _)| 3 * distance <= name.len());
-    match nearest {
-        Some((_, nearest)) => format!("unknown {what} '{name}': did you mean '{nearest}'?"),
-        None => format!("unknown {what} '{name}': {advice}"),
-    }
-}

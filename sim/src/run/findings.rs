@@ -7,7 +7,7 @@ use crate::{
 };
 use client::PartitionName;
 use history::outcomes::{MeasuredRecord, Measurements, Outage, OutcomeName};
-use protocol::ids::TopicPartition;
+use protocol::{ids::TopicPartition, wording::plural};
 use scenario::{DeliverySemantics, Scenario};
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -35,10 +35,6 @@ struct Affected<'a> {
     count: usize,
     /// All partitions, as `orders-0` or `orders-0 and 2 more partitions`.
     place: String,
-}
-
-fn plural(count: usize, one: &'static str, many: &'static str) -> &'static str {
-    if count == 1 { one } else { many }
 }
 
 /// Completes "while it ...", for a fault that lets a leader go on acknowledging.

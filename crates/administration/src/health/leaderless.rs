@@ -1,7 +1,7 @@
 //! Advice for offline partitions: why a partition has no leader, and what an operator can do about it.
 
-use crate::text::comma_list;
 use client::admin::PartitionDescription;
+use protocol::wording::comma_list;
 
 /// Returns one line of advice, or `None` if the partition has a leader.
 pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {

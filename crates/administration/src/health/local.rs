@@ -1,7 +1,7 @@
 //! The nodes of a local cluster at one moment: which have a fault, and the command that ends it.
 
 use super::{QuorumState, loopback_port};
-use crate::text::comma_list;
+use protocol::wording::comma_list;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

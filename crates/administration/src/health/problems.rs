@@ -4,8 +4,8 @@ use super::{
     AddressOrigin, ClusterHealth, LocalNodes, Probe, QuorumState, SurveyScope, is_under_replicated, leaderless,
     loopback_port, probe::ProbeFailure,
 };
-use crate::text::{comma_list, count};
 use client::{BrokerId, admin::PartitionDescription};
+use protocol::wording::{comma_list, counted};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of topics that get their own line for one kind of problem.
@@ -250,13 +250,13 @@ impl ClusterHealth {
             let others = found.len().saturating_sub(1);
             let Some(mut problem) = found.into_iter().min_by_key(|problem| !problem.is_permanent) else { continue };
             if others > 0 {
-                problem.message += &format!(" ({} of this topic {state})", count(others, "more partition"));
+                problem.message += &format!(" ({} of this topic {state})", counted(others, "more partition"));
             }
             problems.push((topic.is_internal, problem));
         }
         problems.sort_by_key(|(is_internal, _)| *is_internal);
         let others = problems.len().saturating_sub(TOPICS_MAX);
-        let rest = format!("{} with partitions {state}: see `gregor topic describe`", count(others, "more topic"));
+        let rest = format!("{} with partitions {state}: see `gregor topic describe`", counted(others, "more topic"));
         let shown = problems.into_iter().take(TOPICS_MAX).map(|(_, problem)| problem);
         shown.chain((others > 0).then(|| Problem::unavailable(rest, false))).collect()
     }
@@ -271,7 +271,7 @@ impl ClusterHealth {
         found.sort();
         let names = found.iter().take(EXAMPLES_MAX).map(|(_, topic, index)| format!("{topic}-{index}"));
         let names: Vec<String> = names.chain((found.len() > EXAMPLES_MAX).then(|| "...".to_owned())).collect();
-        (!found.is_empty()).then(|| format!("{}: {}", count(found.len(), "partition"), names.join(", ")))
+        (!found.is_empty()).then(|| format!("{}: {}", counted(found.len(), "partition"), names.join(", ")))
     }
 
     /// Describes the nodes and addresses without which the cluster still works.

@@ -13,7 +13,7 @@ mod throttle;
 use super::BootstrapArgs;
 use crate::{
     logging::announce,
-    output::{self, CliError, OutputFormat, count},
+    output::{self, CliError, OutputFormat, counted},
     session::{Dependency, Session},
 };
 use clap::Subcommand;
@@ -205,7 +205,7 @@ async fn cancel(session: &Session, survey: &PlacementSurvey, format: OutputForma
     let mut throttle = ReplicationThrottle::find(session, survey, None).await?;
     throttle.release(session).await?;
     match format {
-        OutputFormat::Table => println!("cancelled {}", count(cancelled.len(), "reassignment")),
+        OutputFormat::Table => println!("cancelled {}", counted(cancelled.len(), "reassignment")),
         OutputFormat::Json => output::print_json(&json!({ "cancelled": cancelled }))?,
     }
     output::report_failures(failures)
@@ -222,7 +222,7 @@ async fn unregister(
     for id in brokers.iter().copied() {
         let replicas = survey.replicas_on(id);
         if replicas > 0 {
-            let replicas = count(replicas, "replica");
+            let replicas = counted(replicas, "replica");
             return Err(CliError::new(format!("broker {id} has {replicas}: run `gregor broker drain {id}` first")));
         }
         if survey.is_live(id) {

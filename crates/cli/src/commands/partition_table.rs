@@ -1,6 +1,6 @@
 //! The table of partitions that `gregor topic describe` and `gregor cluster status` print.
 
-use crate::output::{OutputFormat, count};
+use crate::output::{OutputFormat, counted};
 use administration::health::is_under_replicated;
 use client::{BrokerId, admin::TopicDescription};
 use serde::Serialize;
@@ -57,7 +57,7 @@ impl InternalTopics {
 
     /// Prints the summary as one line after an empty one, unless there is no internal topic.
     pub fn print(&self) {
-        let mut facts = vec![count(self.partitions, "partition")];
+        let mut facts = vec![counted(self.partitions, "partition")];
         for (number, state) in [(self.without_leader, "without a leader"), (self.under_replicated, "under-replicated")]
         {
             facts.extend((number > 0).then(|| format!("{number} {state}")));

@@ -4,6 +4,7 @@
 use super::Session;
 use crate::output::{CliError, comma_list};
 use client::{BrokerId, ClientError, ErrorCode, PartitionIndex, admin::ConfigResource};
+use protocol::wording::nearest;
 use std::time::Duration;
 
 /// How long a name may be unknown, because a broker may not have the metadata of a topic that was just created.
@@ -11,10 +12,7 @@ const PROPAGATION: Duration = Duration::from_millis(700);
 
 /// Returns `: did you mean NAME?` if one of the `known` names is close to `name`, and otherwise an empty string.
 pub fn did_you_mean(name: &str, known: impl IntoIterator<Item = String>) -> String {
-    let (name, allowed) = (name.to_lowercase(), (name.chars().count() / 3).clamp(1, 3));
-    let distances = known.into_iter().map(|one| (strsim::osa_distance(&name, &one.to_lowercase()), one));
-    let nearest = distances.filter(|(distance, _)| *distance <= allowed).min();
-    nearest.map(|(_, one)| format!(": did you mean {one}?")).unwrap_or_default()
+    nearest(name, known).map(|one| format!(": did you mean {one}?")).unwrap_or_default()
 }
 
 impl Session {
@@ -88,18 +86,4 @@ impl Session {
 
 fn is_unknown_topic(error: &ClientError) -> bool {
     error.code() == Some(ErrorCode::UnknownTopicOrPartition)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn suggestion_is_nearest_name_and_only_close_one() {
-        let suggest = |name| did_you_mean(name, ["orders", "orders-v2", "payments"].map(String::from));
-        for name in ["order", "Orders", "odrers"] {
-            assert_eq!(suggest(name), ": did you mean orders?");
-        }
-        assert_eq!(suggest("users"), "");
-    }
 }

@@ -12,9 +12,9 @@ pub(crate) fn number(value: impl ToString) -> String {
     text
 }
 
-/// Returns a number with a noun, which gets an `s` unless the number is 1.
+/// Returns a [`number`] with its noun.
 pub(crate) fn counted(count: usize, noun: &str) -> String {
-    format!("{} {noun}{}", number(count), if count == 1 { "" } else { "s" })
+    protocol::wording::counted(number(count), noun)
 }
 
 /// Returns the text, or a dash for a value that is not known.

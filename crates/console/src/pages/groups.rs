@@ -8,16 +8,14 @@ use super::{
     widgets::{self, Tone, badge, card, table, tile},
 };
 use crate::{history::LagTrend, parameters::url, snapshot::GroupStatus};
-use administration::{
-    consumer_groups::{PartitionLag, by_topic},
-    text::comma_list,
-};
+use administration::consumer_groups::{PartitionLag, by_topic};
 use axum::response::Html;
 use client::{
     PartitionName,
     admin::{GroupDescription, GroupState},
 };
 use maud::{Markup, html};
+use protocol::wording::comma_list;
 use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 /// The most members and transactions that a page lists.

@@ -12,9 +12,9 @@ use crate::{
     snapshot::NodeStatus,
     what_if::{AffectedPartition, FailureImpact, PartitionEffect},
 };
-use administration::text::comma_list;
 use axum::response::Html;
 use maud::{Markup, html};
+use protocol::wording::comma_list;
 use std::collections::BTreeSet;
 
 pub(crate) async fn page(visit: Visit) -> Html<String> {

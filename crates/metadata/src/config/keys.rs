@@ -14,8 +14,8 @@ mod topic;
 pub(super) use group::LIMITS as GROUP_LIMITS;
 pub use topic::{ConfigSynonym, UnitConversion, broker_key_synonyms, synonyms, topic_keys_for};
 
+use protocol::wording::{edits_max, nearest};
 use std::fmt;
-use strsim::osa_distance;
 
 /// The type of resource that a config key applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -232,15 +232,9 @@ pub fn find_for_listener(name: &str) -> Option<&'static ConfigKey> {
     find(ConfigScope::Broker, rest).or_else(|| find(ConfigScope::Broker, rest.split_once('.')?.1))
 }
 
-/// Suggests the public key that is closest to a misspelled name. The edit distance may be at most a quarter of the
-/// name's length, and never more than three. Swapping two adjacent characters counts as one edit.
+/// Suggests the public key that is [`nearest`] to a misspelled name.
 pub fn did_you_mean(scope: ConfigScope, name: &str) -> Option<&'static str> {
-    let allowed = (name.chars().count() / 4).clamp(1, 3);
-    candidates(scope, name, allowed)
-        .map(|key| (osa_distance(key, name), key))
-        .filter(|(distance, _)| *distance <= allowed)
-        .min()
-        .map(|(_, key)| key)
+    nearest(name, candidates(scope, &name.to_lowercase(), edits_max(name)))
 }
 
 /// Returns the public keys that may be within `allowed` edits of `name`, judging only by length and character counts.

@@ -1,11 +1,12 @@
 //! Pure. The usual mistakes behind each broken promise, told apart by the requests that the service has sent.
 
-use super::{Evidence, counted};
+use super::Evidence;
 use crate::{
     journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part},
     oracle::{Breach, Mismatch},
 };
 use protocol::api;
+use protocol::wording::counted_as;
 use scenario::EFFECTS;
 
 /// The likely cause, and its usual cure.
@@ -260,7 +261,10 @@ impl Evidence<'_> {
             ),
             0 => ("An input may have been committed before it was processed.".into(), COMMIT_LAST),
             _ => (
-                format!("{} delivered again, and may have counted twice.", counted(again, "input was", "inputs were")),
+                format!(
+                    "{} delivered again, and may have counted twice.",
+                    counted_as(again, "input was", "inputs were")
+                ),
                 "Make the update idempotent, or store the offset in the same transaction as the state.",
             ),
         }

@@ -3,12 +3,13 @@
 
 use super::{Shared, State, connection, feeder, now};
 use crate::{
-    explanation::{Evidence, counted, output_paragraph},
+    explanation::{Evidence, output_paragraph},
     gateway::TOOLS,
     input,
     oracle::{self, Breach, Comparison, Observation, QUIET_WHEN_COMPLETE, inputs_in},
 };
 use client::{Admin, Cluster};
+use protocol::wording::counted_as;
 use runtime::{task, time};
 use scenario::OutputCounts;
 use sim::{
@@ -273,7 +274,7 @@ impl Shared {
     }
 
     fn warnings(&self, Evidence { comparison, journal, observation, .. }: &Evidence<'_>) -> Vec<String> {
-        let records = |count| counted(count, "record was", "records were");
+        let records = |count: usize| counted_as(count, "record was", "records were");
         let has_own_records = comparison.counts.values().flatten().any(|(id, _)| input::is_made_up(id));
         let doubtful = if self.service.expected.is_none() { comparison.doubtful_inputs(journal).len() } else { 0 };
         let (retried, diverted, ordered) =

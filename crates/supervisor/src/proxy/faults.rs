@@ -1,10 +1,11 @@
 //! Request faults: what a test asks for, whether it can work, and which request gets it.
 
 use super::RecordedRequest;
-use crate::{SupervisorError, error::unknown};
+use crate::SupervisorError;
 use protocol::{
     api::{API_TABLE, Api, Plane},
     error_code::ErrorCode,
+    wording::unknown,
 };
 use proxy::{
     Effect, FiredFault, When,

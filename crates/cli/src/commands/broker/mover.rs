@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     logging::announce,
-    output::{CliError, count},
+    output::{CliError, counted},
     session::{Session, WaitNotice},
 };
 use client::{
@@ -97,7 +97,7 @@ impl<'a> ReplicaMover<'a> {
     pub async fn abandon(&mut self) -> Result<Option<String>, ClientError> {
         let running = self.throttle.release(self.session).await?;
         let throttled = if self.throttle.rate.is_some() { ", throttled" } else { "" };
-        Ok((running > 0).then(|| format!("the cluster continues with {}{throttled}", count(running, "reassignment"))))
+        Ok((running > 0).then(|| format!("the cluster continues with {}{throttled}", counted(running, "reassignment"))))
     }
 
     fn check_finished(
@@ -108,7 +108,7 @@ impl<'a> ReplicaMover<'a> {
         let remaining = planned.as_ref().map_err(ToString::to_string)?.len() + survey.running.len();
         if remaining > 0 {
             let cause = self.obstacle.as_deref().unwrap_or("the topics keep changing, so run the command again");
-            return Err(format!("{} did not move: {cause}", count(remaining, "partition")));
+            return Err(format!("{} did not move: {cause}", counted(remaining, "partition")));
         }
         self.goal.drained.iter().try_for_each(|id| survey.check_nothing_hidden(*id)).map_err(|error| error.message)
     }
@@ -294,7 +294,7 @@ async fn elect_preferred(session: &Session, survey: &PlacementSurvey) -> Result<
         failed.extend(outcomes.filter_map(|(tp, outcome)| Some((tp, outcome.err().filter(|it| !is_harmless(it))?))));
     }
     if let Some((tp, error)) = failed.first() {
-        let partitions = count(failed.len(), "partition");
+        let partitions = counted(failed.len(), "partition");
         announce(Level::WARN, &format!("cannot elect the preferred leader of {partitions}, such as {tp}: {error}"));
     }
     Ok(())

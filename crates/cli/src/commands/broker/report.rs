@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     logging::announce,
-    output::{self, CliError, OutputFormat, comma_list, count},
+    output::{self, CliError, OutputFormat, comma_list, counted},
 };
 use client::BrokerId;
 use serde_json::{Value, json};
@@ -45,14 +45,14 @@ impl PlacementReport<'_> {
             println!();
         }
         output::print_rows(OutputFormat::Table, &BROKER_HEADINGS, &self.broker_rows())?;
-        let copies = count(self.moves.iter().map(|change| change.adding().count()).sum(), "replica");
+        let copies = counted(self.moves.iter().map(|change| change.adding().count()).sum::<usize>(), "replica");
         let leaders =
-            count(self.moves.iter().filter(|it| it.from.first() != it.to.first()).count(), "preferred leader");
+            counted(self.moves.iter().filter(|it| it.from.first() != it.to.first()).count(), "preferred leader");
         match self.moves.len() {
             0 => println!("\nno partition needs to change"),
             partitions => println!(
                 "\n{} to change: {copies} to copy ({}), {leaders} to replace",
-                count(partitions, "partition"),
+                counted(partitions, "partition"),
                 format_bytes(self.bytes())
             ),
         }
@@ -85,7 +85,7 @@ impl PlacementReport<'_> {
         ];
         for (condition, partitions) in warnings {
             if let Some(tp) = partitions.iter().min() {
-                let partitions = count(partitions.len(), "partition");
+                let partitions = counted(partitions.len(), "partition");
                 announce(tracing::Level::WARN, &format!("{condition}: {partitions}, such as {tp}"));
             }
         }

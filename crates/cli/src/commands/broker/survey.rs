@@ -2,7 +2,7 @@
 
 use super::plan::{self, PartitionMove, PlanScope, ReplicaAssignment};
 use crate::{
-    output::{CliError, comma_list, count},
+    output::{CliError, comma_list, counted},
     session::Session,
 };
 use client::{
@@ -152,7 +152,7 @@ impl PlacementSurvey {
             let ids: Vec<String> = goal.drained.iter().chain([id]).map(ToString::to_string).collect();
             return Err(CliError::new(format!(
                 "broker {id} is down and has {}: start it, or replace them with `gregor broker drain {}`",
-                count(self.replicas_on(*id), "replica"),
+                counted(self.replicas_on(*id), "replica"),
                 ids.join(" ")
             )));
         }

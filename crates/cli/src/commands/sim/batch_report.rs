@@ -294,7 +294,7 @@ impl<'a> BatchReport<'a> {
     }
 
     fn totals(&self) -> String {
-        let faults = counted(self.injected_faults().values().sum::<u64>() as usize, "fault");
+        let faults = counted(self.injected_faults().values().sum::<u64>(), "fault");
         format!("{}, {} failed, {faults} injected", counted(self.runs.len(), "run"), failed(&self.runs))
     }
 

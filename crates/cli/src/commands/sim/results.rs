@@ -1,5 +1,7 @@
 //! Pure. Formats the results of runs for people: the table of outcomes, verdicts and findings.
 
+pub use protocol::wording::counted;
+
 use history::outcomes::{OutcomeName, Outcomes};
 use sim::{
     external::ServiceSummary,
@@ -120,11 +122,6 @@ pub fn worst(all: impl Iterator<Item = Outcomes> + Clone) -> Outcomes {
         worst.set(name, if name == OutcomeName::Acknowledged { values.min() } else { values.max() });
     }
     worst
-}
-
-/// Returns a count and its noun: `1 run` or `2 runs`.
-pub fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Wraps a paragraph at spaces. Each line starts with `indent` and ends with a newline.

@@ -131,7 +131,7 @@ impl ShrinkArgs {
             drop(progress);
             return Ok(explain_refusal(&first));
         };
-        let (fails, minutes) = (results::describe_failure(failure), results::counted(self.minutes as usize, "minute"));
+        let (fails, minutes) = (results::describe_failure(failure), results::counted(self.minutes, "minute"));
         progress.suspend(|| println!("Searching for up to {minutes} for a smaller scenario that also {fails}."));
         let deadline = time::now() + limit;
         let search = Minimization { runner, job, failure, deadline, progress };
@@ -146,7 +146,7 @@ impl ShrinkArgs {
         drop(search);
         println!("\n{}", comparison_table((&scenario, &first), (&minimized, &reruns[0])));
         let reason = if is_complete { "no further reduction is possible" } else { "the time limit expired" };
-        println!("Tried {}: {reason}.", results::counted(shrinker.evaluated as usize, "candidate"));
+        println!("Tried {}: {reason}.", results::counted(shrinker.evaluated, "candidate"));
         println!("The result {fails} in {reproduced} of {CONFIRMATION_RUNS} runs.");
         let source = folder::relative(&self.out).to_string_lossy().into_owned();
         let token = ReplayToken::of(&SimJob { source: source.clone(), ..job.clone() }).to_string();

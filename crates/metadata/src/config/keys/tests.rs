@@ -2,6 +2,7 @@
 
 use super::*;
 use std::collections::BTreeSet;
+use strsim::osa_distance;
 
 #[test]
 fn defaults_pass_validation() {
@@ -108,14 +109,6 @@ fn did_you_mean_skips_no_key_within_allowed_distance() {
             }
         }
     }
-}
-
-#[test]
-fn edit_distance_counts_edits_and_transpositions() {
-    assert_eq!(osa_distance("", "abc"), 3);
-    assert_eq!(osa_distance("abc", "abc"), 0);
-    assert_eq!(osa_distance("abc", "acb"), 1);
-    assert_eq!(osa_distance("kitten", "sitting"), 3);
 }
 
 #[test]

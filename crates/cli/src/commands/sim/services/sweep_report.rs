@@ -144,7 +144,7 @@ fn place(topic: &str) -> String {
 pub fn describe_baseline(scenario: &Scenario, summary: &ServiceSummary, took: Duration) -> String {
     let inputs = scenario.input_count();
     let of_topic = |(topic, counts): (&String, &BTreeMap<String, u32>)| {
-        let (outputs, place) = (counted(counts.values().sum::<u32>() as usize, "output"), place(topic));
+        let (outputs, place) = (counted(counts.values().sum::<u32>(), "output"), place(topic));
         match inputs.checked_sub(counts.len()) {
             _ if counts.keys().any(|id| service::is_made_up(id)) => {
                 format!("it writes {outputs} of its own to {place}")
@@ -170,7 +170,7 @@ pub fn blame_difference(outcome: &mut RunOutcome, first: &ServiceSummary) {
         };
         Some(format!(
             "{id} has {} in {} in one run without faults, and {now} in the next: {advice}",
-            counted(earlier as usize, "output"),
+            counted(earlier, "output"),
             place(topic)
         ))
     });
