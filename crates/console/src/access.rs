@@ -1,8 +1,7 @@
 //! Decides which requests the console serves, and sets the headers that confine its pages.
 //!
-//! - Any web page can make a browser call `localhost`, directly or under a name of its own that it points there (DNS
-//!   rebinding). The first kind of request has a foreign `Origin` or `Sec-Fetch-Site`, and the second a foreign `Host`.
-//!   Even a link can start a search or a download, so one to any page but the overview needs a confirmation.
+//! - It refuses what another site has made a browser send, except a link. Even a link can start a search or a download,
+//!   so one to any page but the overview needs a confirmation.
 //! - Any user of the host can connect. If the console holds credentials, it therefore requires a random token, as the
 //!   password of basic authentication (RFC 7617). A browser would send a cookie to other users' ports too.
 //! - GET changes nothing, so a read-only console refuses every other method.
@@ -16,6 +15,7 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, html};
+use runtime::http::origin::{foreign_header, is_from_other_site};
 use std::sync::Arc;
 
 const USER: &str = "gregor";
@@ -69,7 +69,8 @@ impl AccessPolicy {
     }
 
     fn judge(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Verdict {
-        if is_foreign(method, headers) {
+        let is_link = method == Method::GET && headers.get("sec-fetch-dest").is_some_and(|it| it == "document");
+        if foreign_header(headers, is_link).is_some() {
             return Verdict::Refuse(
                 StatusCode::FORBIDDEN,
                 "the request comes from another site, or names another host",
@@ -130,21 +131,6 @@ fn confirmation(uri: &Uri) -> Html<String> {
         }
     };
     Html(page.0)
-}
-
-fn is_from_other_site(headers: &HeaderMap) -> bool {
-    headers.get("sec-fetch-site").is_some_and(|site| site == "cross-site" || site == "same-site")
-}
-
-/// Another port of this host is another origin too. The port in `Host` is free, for the sake of SSH tunnels.
-fn is_foreign(method: &Method, headers: &HeaderMap) -> bool {
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let host = text("host");
-    let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
-    let is_link = method == Method::GET && text("sec-fetch-dest") == "document";
-    !["localhost", "127.0.0.1", "[::1]"].iter().any(|loopback| name.eq_ignore_ascii_case(loopback))
-        || is_from_other_site(headers) && !is_link
-        || headers.get_all(header::ORIGIN).iter().any(|origin| *origin != format!("http://{host}"))
 }
 
 /// Takes the same time wherever the texts differ.

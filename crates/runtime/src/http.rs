@@ -6,6 +6,8 @@
 //!
 //! [`serve`] is generic so that the crate with the service compiles hyper's state machine, rather than this one.
 
+pub mod origin;
+
 use crate::{
     net::{Listener, ReadHalf, Stream, WriteHalf},
     sync::Shutdown,

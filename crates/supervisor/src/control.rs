@@ -1,7 +1,6 @@
 //! The control API: HTTP and JSON on the loopback interface, as `openapi.yaml` describes it.
 //!
-//! Any web page can make a browser call `localhost`, directly or under a name of its own that it points there (DNS
-//! rebinding). The first kind of request has a foreign `Origin` and the second a foreign `Host`, so both are refused.
+//! It refuses every request that another site has made a browser send.
 
 mod client;
 mod extraction;
@@ -17,13 +16,14 @@ use ::client::NewTopic;
 use axum::{
     Router,
     extract::{Request, State},
-    http::{HeaderMap, Method, StatusCode, Uri, header},
+    http::{Method, StatusCode, Uri, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::{MethodRouter, get, post},
 };
 use extraction::{JsonBody, Parameters, Segments};
 use metadata::config::file::split_list;
+use runtime::http::origin::foreign_header;
 use runtime::task;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -71,7 +71,7 @@ pub(crate) fn router(supervisor: Arc<Supervisor>) -> Router {
 }
 
 async fn refuse_foreign(request: Request, next: Next) -> Response {
-    match foreign_header(request.headers()) {
+    match foreign_header(request.headers(), false) {
         Some(name) => {
             let error = format!("the header {name} names another site: the control API serves only localhost");
             failure(StatusCode::FORBIDDEN, json!({"error": error}))
@@ -83,20 +83,6 @@ async fn refuse_foreign(request: Request, next: Next) -> Response {
             Err(error) => SupervisorError::failed(error).into_response(),
         },
     }
-}
-
-/// Another port of this host is another origin too.
-fn foreign_header(headers: &HeaderMap) -> Option<&'static str> {
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
-    if !["localhost", "127.0.0.1", "[::1]"].iter().any(|loopback| name.eq_ignore_ascii_case(loopback)) {
-        return Some("Host");
-    }
-    // A page's GET may have no `Origin`.
-    if headers.get("sec-fetch-site").is_some_and(|site| site == "cross-site" || site == "same-site") {
-        return Some("Sec-Fetch-Site");
-    }
-    headers.get_all(header::ORIGIN).iter().any(|origin| *origin != format!("http://{host}")).then_some("Origin")
 }
 
 struct JsonReply(Value);
@@ -326,23 +312,5 @@ mod tests {
         let documented = OPENAPI.lines().filter_map(|line| line.strip_prefix("  ")?.strip_suffix(':'));
         let documented: Vec<&str> = documented.filter(|path| path.starts_with('/')).collect();
         assert_eq!(documented, routes().map(|(path, _)| path));
-    }
-
-    #[test]
-    fn request_is_foreign_unless_host_is_loopback_and_origin_is_absent_or_same() {
-        for (host, origin, foreign) in [
-            ("localhost:9643", None, None),
-            ("[::1]:9643", Some("http://[::1]:9643"), None),
-            ("127.0.0.1", None, None),
-            ("", None, Some("Host")),
-            ("localhost.example.com:9643", None, Some("Host")),
-            ("example.com:9643", Some("http://example.com:9643"), Some("Host")),
-            ("localhost:9643", Some("http://localhost:3000"), Some("Origin")),
-            ("localhost:9643", Some("null"), Some("Origin")),
-        ] {
-            let mut headers = HeaderMap::from_iter([(header::HOST, host.parse().unwrap())]);
-            headers.extend(origin.map(|origin: &str| (header::ORIGIN, origin.parse().unwrap())));
-            assert_eq!(foreign_header(&headers), foreign, "{host} {origin:?}");
-        }
     }
 }
