@@ -7,7 +7,7 @@
 use crate::{
     message::{Format, Struct, Value},
     subjects::{
-        self, GROUPS, PARTITION_INDEX, PARTITION_LISTS, TOPIC_ID, TOPIC_LISTS, TOPIC_NAME, TOPIC_NAME_LISTS,
+        self, GROUPS, PARTITION_INDEX, PARTITION_LISTS, Subjects, TOPIC_ID, TOPIC_LISTS, TOPIC_NAME, TOPIC_NAME_LISTS,
         TopicNames, element_fields,
     },
 };
@@ -77,6 +77,13 @@ pub fn has_topic_errors(api: &Api) -> bool {
 }
 
 impl Selection {
+    /// Returns whether a request that is about `subjects` has the selected part.
+    pub fn matches(&self, subjects: &Subjects) -> bool {
+        let has_partition = |all: &Vec<i32>| self.partition.is_none_or(|index| all.contains(&index));
+        self.group.as_ref().is_none_or(|group| subjects.groups.contains(group))
+            && self.topic.as_ref().is_none_or(|topic| subjects.topics.get(topic).is_some_and(has_partition))
+    }
+
     /// Returns whether a broker's response shows that some of the selected part has taken effect.
     pub fn has_succeeded(&self, mut response: Struct, names: &TopicNames) -> bool {
         let code = |result: &Struct| result.get(ERROR_CODE).and_then(Value::number).unwrap_or(0);

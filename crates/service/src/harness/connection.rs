@@ -178,7 +178,7 @@ impl Interceptor for ServiceConnection {
         let key = MessageKey {
             api: head.api_key,
             instance: self.process.instance,
-            topics: subjects.topics.into_keys().collect(),
+            subjects,
             is_unrelated: request.is_unrelated,
         };
         let in_flight = request.entry.filter(|_| !request.is_incidental).map(|_| self.shared.in_flight.clone());

@@ -6,6 +6,7 @@ use protocol::api::{self, ApiKey};
 use proxy::{
     Direction, Effect, When,
     rejection::{self, Rejection, Selection},
+    subjects::Subjects,
 };
 use scenario::{NodeSelector, TimeSpan, TimelineStep, WorkloadKind, condition::StepCondition, fault::TargetKind};
 use sim::external::StartedFault;
@@ -16,7 +17,7 @@ use std::time::Duration;
 struct MessageFilter {
     api: ApiKey,
     instance: Option<usize>,
-    topic: Option<String>,
+    selection: Selection,
 }
 
 /// A request, or its response.
@@ -24,7 +25,7 @@ struct MessageFilter {
 pub struct MessageKey {
     pub api: ApiKey,
     pub instance: usize,
-    pub topics: Vec<String>,
+    pub subjects: Subjects,
     /// Whether it has nothing to do with the input. Only a fault that names its topic strikes it.
     pub is_unrelated: bool,
 }
@@ -33,7 +34,8 @@ impl MessageFilter {
     fn matches(&self, message: &MessageKey) -> bool {
         self.api == message.api
             && self.instance.is_none_or(|own| own == message.instance)
-            && self.topic.as_ref().map_or(!message.is_unrelated, |topic| message.topics.contains(topic))
+            && self.selection.matches(&message.subjects)
+            && (self.selection.topic.is_some() || !message.is_unrelated)
     }
 }
 
@@ -161,7 +163,8 @@ fn strike_messages(
     instance: Option<usize>,
 ) -> Result<String, &'static str> {
     let api = step.api_key().and_then(api::find).expect("the scenario was validated");
-    let filter = MessageFilter { api: api.key, instance, topic: step.topic.clone() };
+    let selection = Selection { topic: step.topic.clone(), ..Selection::default() };
+    let filter = MessageFilter { api: api.key, instance, selection: selection.clone() };
     let whose = instance.map_or("the service".into(), |instance| format!("service {instance}"));
     let whose = whose + &step.topic.as_ref().map_or(String::new(), |topic| format!(" for '{topic}'"));
     let mut arm = |when, effect| state.armed.push(ArmedFault { step: index, filter: filter.clone(), when, effect });
@@ -175,13 +178,7 @@ fn strike_messages(
         }
         "reject-request" => {
             let code = step.error_code().expect("the scenario was validated");
-            arm(
-                When::Before,
-                Effect::Error(Rejection {
-                    code,
-                    selection: Selection { topic: step.topic.clone(), ..Selection::default() },
-                }),
-            );
+            arm(When::Before, Effect::Error(Rejection { code, selection }));
             Ok(format!("reject a {} of {whose} with {}", api.name, code.name()))
         }
         name => {

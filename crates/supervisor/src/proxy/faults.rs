@@ -174,12 +174,8 @@ impl RequestFault {
     }
 
     fn matches(&self, request: &RecordedRequest) -> bool {
-        let has_partition = |all: &Vec<i32>| self.partition.is_none_or(|index| all.contains(&index));
         request.api == self.api
-            && self.client_id.as_ref().is_none_or(|id| *id == request.client_id)
-            && (self.transactional_id.is_none() || self.transactional_id == request.subjects.transactional_id)
-            && self.group.as_ref().is_none_or(|group| request.subjects.groups.contains(group))
-            && self.topic.as_ref().is_none_or(|topic| request.subjects.topics.get(topic).is_some_and(has_partition))
+            && request.matches(&self.selection(), self.client_id.as_deref(), self.transactional_id.as_deref())
     }
 
     fn check(&self) -> Result<Effect, SupervisorError> {

@@ -2,7 +2,7 @@
 
 use super::faults::find_api;
 use crate::SupervisorError;
-use proxy::subjects::Subjects;
+use proxy::{rejection::Selection, subjects::Subjects};
 use runtime::sync::{Lock, LockRank};
 use serde::{Deserialize, Serialize, Serializer};
 use std::{
@@ -27,6 +27,20 @@ pub struct RecordedRequest {
     pub(super) fault: OnceLock<u64>,
     #[serde(serialize_with = "or_empty")]
     pub(super) errors: OnceLock<Vec<&'static str>>,
+}
+
+impl RecordedRequest {
+    /// Returns whether the request has the selected part, and each id that is given.
+    pub(super) fn matches(
+        &self,
+        selection: &Selection,
+        client_id: Option<&str>,
+        transactional_id: Option<&str>,
+    ) -> bool {
+        selection.matches(&self.subjects)
+            && client_id.is_none_or(|id| id == self.client_id)
+            && (transactional_id.is_none() || transactional_id == self.subjects.transactional_id.as_deref())
+    }
 }
 
 fn or_null<S: Serializer>(value: &OnceLock<u64>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -88,13 +102,11 @@ impl RequestLog {
     /// The API is unknown.
     pub fn find(&self, filter: &RequestFilter) -> Result<Vec<Arc<RecordedRequest>>, SupervisorError> {
         let api = filter.api.as_deref().map(find_api).transpose()?;
+        let selection = Selection { topic: filter.topic.clone(), partition: None, group: filter.group.clone() };
         let mut found = self.all();
         found.retain(|request| {
             api.is_none_or(|api| api.name == request.api)
-                && filter.topic.as_ref().is_none_or(|topic| request.subjects.topics.contains_key(topic))
-                && (filter.transactional_id.is_none() || filter.transactional_id == request.subjects.transactional_id)
-                && filter.group.as_ref().is_none_or(|group| request.subjects.groups.contains(group))
-                && filter.client_id.as_ref().is_none_or(|id| *id == request.client_id)
+                && request.matches(&selection, filter.client_id.as_deref(), filter.transactional_id.as_deref())
         });
         Ok(found.split_off(found.len().saturating_sub(filter.last.unwrap_or(LAST_DEFAULT))))
     }
