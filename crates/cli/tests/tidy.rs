@@ -48,7 +48,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("node", &["protocol", "metadata", "storage", "controller", "broker", "runtime", "security"]),
     ("proxy", &["protocol", "runtime"]),
-    ("service", &["protocol", "client", "history", "proxy", "scenario", "sim", "runtime"]),
+    ("service", &["protocol", "client", "history", "proxy", "scenario", "sim", "supervisor", "runtime"]),
     (
         "supervisor",
         &["protocol", "metadata", "client", "administration", "proxy", "scenario", "node", "runtime", "security"],

@@ -7,9 +7,6 @@
 
 mod output;
 mod processes;
-mod watchdog;
-
-pub use watchdog::run_watchdog;
 
 use crate::{
     gateway::{HostCommand, HostEvent},
@@ -69,7 +66,7 @@ struct Sockets {
 
 impl Host {
     /// Opens the ports for a scenario's service, but starts none of its processes. Starts this program as
-    /// `sim watchdog`, which must call [`run_watchdog`].
+    /// `sim watchdog`, which must call [`supervisor::watchdog::run_watchdog`].
     ///
     /// # Errors
     /// There is no free port, or the temporary directory cannot be written.

@@ -24,7 +24,7 @@ pub mod shrink;
 
 pub use gateway::Recording;
 pub use harness::Harness;
-pub use host::{Host, HostLink, run_watchdog};
+pub use host::{Host, HostLink};
 pub use input::is_made_up;
 pub use oracle::expected_outputs;
 pub use run::{attach_output, replay, run_live, with_short_waits};

@@ -23,8 +23,7 @@ use axum::{
 };
 use extraction::{JsonBody, Parameters, Segments};
 use metadata::config::file::split_list;
-use runtime::http::origin::foreign_header;
-use runtime::task;
+use runtime::{http::origin::foreign_header, task};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

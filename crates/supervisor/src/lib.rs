@@ -5,7 +5,7 @@
 //! - A [`Supervisor`] runs the [`proxy`] in front of the nodes' listeners, and the control API that `openapi.yaml`
 //!   describes. The nodes have no fault hooks, and can be Apache Kafka's.
 //! - `gregor cluster start` leaves a [`detached`] supervisor running. `gregor test` and `gregor cluster run` are the
-//!   supervisor of a [`TemporaryCluster`], whose nodes never outlive them.
+//!   supervisor of a [`TemporaryCluster`], whose nodes never outlive them, thanks to a [`watchdog`].
 
 #![allow(clippy::disallowed_methods, reason = "processes and their files are never simulated")]
 
@@ -20,6 +20,7 @@ mod ports;
 pub mod proxy;
 mod supervision;
 mod temporary;
+pub mod watchdog;
 
 pub use cluster::{
     CLIENT_ID, ClusterPlan, DIRECTORY_VARIABLE, DirectoryLock, LocalCluster, LocalNode, NodeState, ProcessRoles,
@@ -31,7 +32,7 @@ pub use error::{FailureKind, SupervisorError};
 pub use kafka::KafkaInstallation;
 pub use ports::PortChoice;
 pub use supervision::{NodeFault, Readiness, SelectorContext, Supervisor};
-pub use temporary::{TemporaryCluster, run_watchdog};
+pub use temporary::TemporaryCluster;
 
 use runtime::time;
 use std::{path::PathBuf, time::Duration};

@@ -127,7 +127,7 @@ impl ClusterArgs {
                 Command::Stop(selector) => nodes::stop(&nodes::open_locked(&dir).await?.0, &selector).await?,
                 Command::Purge => nodes::purge(&nodes::open_locked(&dir).await?.0).await?,
                 Command::Supervise => supervise(&dir).await?,
-                Command::Watchdog => supervisor::run_watchdog(&dir).await?,
+                Command::Watchdog => supervisor::watchdog::run_watchdog(dir.clone()).await?,
             }
             Ok(ExitCode::SUCCESS)
         })

@@ -2,11 +2,7 @@
 //!
 //! An instance is a process with all that it starts, as a container is. When its first process ends, so do the others.
 
-use super::{
-    LOOPBACK,
-    output::OutputTail,
-    watchdog::{self, DIRECTORY_VARIABLE, INSTANCE_VARIABLE, ROUND_INTERVAL, Watchdog},
-};
+use super::{LOOPBACK, output::OutputTail};
 use crate::gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult};
 use runtime::{
     sync::{Lock, LockRank, mpsc},
@@ -23,6 +19,7 @@ use std::{
     process::{Child, Command, Stdio},
     sync::Arc,
 };
+use supervisor::watchdog::{self, DIRECTORY_VARIABLE, INSTANCE_VARIABLE, ROUND_INTERVAL, Watchdog};
 
 /// How much is kept of what an instance prints, and of each stream of a command beside it.
 const INSTANCE_BYTES_MAX: usize = 256 << 10;
@@ -57,7 +54,7 @@ impl Processes {
         input: Option<String>,
         events: mpsc::UnboundedSender<HostEvent>,
     ) -> io::Result<Self> {
-        let watchdog = Watchdog::start()?;
+        let watchdog = Watchdog::start(&["sim", "watchdog"], None)?;
         let (directory, path) = (watchdog.directory.clone(), watchdog.directory.join("input.txt"));
         let addresses = |ports: &Vec<u16>| ports.iter().map(|port| format!("{LOOPBACK}:{port}")).collect::<Vec<_>>();
         Ok(Self {
@@ -203,7 +200,8 @@ impl Processes {
 
     /// Kills all processes, and returns what each instance has printed.
     pub fn close(&self) -> Vec<String> {
-        self.state.lock().watchdog.finish();
+        // A directory that stays behind does not change the verdict.
+        self.state.lock().watchdog.finish().ok();
         self.output[TOOLS + 1..].iter().inspect(|tail| tail.await_end()).map(|tail| tail.text()).collect()
     }
 }

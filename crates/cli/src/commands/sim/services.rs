@@ -11,10 +11,7 @@ mod sweep_report;
 
 use super::folder;
 use crate::output::CliError;
-use runtime::{
-    disk::Disk,
-    task::{self, block_on_real},
-};
+use runtime::{disk::Disk, task::block_on_real};
 use service::Recording;
 use sim::{
     external::{ServiceSummary, UNUSABLE},
@@ -140,11 +137,10 @@ pub fn read_recording(run: &str) -> Result<Recording, CliError> {
     bytes.and_then(|bytes| Recording::from_bytes(&bytes)).ok_or_else(missing)
 }
 
-/// Runs the watchdog of a run. It survives `pkill gregor`, because that is when it is needed.
+/// Runs the watchdog of a run.
 pub fn watch(directory: PathBuf) -> Result<ExitCode, CliError> {
     block_on_real(async {
-        let _ignored = task::TerminationSignals::install()?;
-        task::blocking(move || service::run_watchdog(&directory)).await??;
+        supervisor::watchdog::run_watchdog(directory).await?;
         Ok(ExitCode::SUCCESS)
     })
 }
