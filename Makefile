@@ -115,8 +115,8 @@ $(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
 	$(INTEROP_VENV)/bin/pip install --quiet -r $<
 	touch $@
 
-interop: server $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java'
-	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)'
+interop: server $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java', WORKERS=3
+	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)' -n $(or $(WORKERS),auto) --dist worksteal
 
 upgrade-test: release ## Upgrade a cluster from an earlier version under load, and roll it back; FROM=commit
 	tests/interop/upgrade

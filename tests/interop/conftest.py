@@ -30,6 +30,19 @@ def pytest_configure():
             signal.signal(number, signal.default_int_handler)
 
 
+def pytest_xdist_auto_num_workers():
+    """`-n auto`: one worker more than there are cores, because tests often wait. Each needs a block of ports."""
+    return min(len(os.sched_getaffinity(0)) + 1, len(PORT_BLOCKS))
+
+
+@contextlib.contextmanager
+def locked(downloads, name):
+    """Excludes the other workers and pytest processes from the shared downloads and builds of this name."""
+    with (downloads / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 @pytest.fixture(scope="session")
 def gregor():
     """The path of the binary under test: $GREGOR, or target/debug/gregor."""
@@ -59,11 +72,17 @@ def require(downloads):
             if not shutil.which(program):
                 pytest.fail(f"{program} is not on the PATH: install it, or deselect this test", pytrace=False)
         if tool in TOOLCHAINS:
-            with (downloads / f"{tool}.lock").open("w") as lock:
-                fcntl.flock(lock, fcntl.LOCK_EX)
+            with locked(downloads, tool):
                 run("bash", HERE / "setup.sh", tool, timeout=1800)
 
     return require
+
+
+@pytest.fixture
+def exclusive(downloads):
+    """`exclusive("rust")` holds that lock until the test ends. `require` takes the locks java, go and node."""
+    with contextlib.ExitStack() as locks:
+        yield lambda name: locks.enter_context(locked(downloads, name))
 
 
 @pytest.fixture

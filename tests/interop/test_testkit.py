@@ -199,7 +199,10 @@ EXAMPLES = [PythonExample, JavaExample, GoExample, NodeExample, RustExample]
 
 
 @pytest.mark.parametrize("kind", EXAMPLES, ids=lambda kind: kind.language)
-def test_example_passes_and_detects_each_bug(kind, gregor, work, downloads, check):
+def test_example_passes_and_detects_each_bug(kind, gregor, work, exclusive, check):
+    # Maven's repository and Cargo's target directory are shared, and are not safe for two builds at once.
+    if kind in (JavaExample, RustExample):
+        exclusive(kind.language)
     example = kind(gregor, work)
     with check("the correct service passes"):
         example.run(*example.command())
@@ -216,7 +219,8 @@ def test_example_passes_and_detects_each_bug(kind, gregor, work, downloads, chec
             assert bug.message in output, output
 
 
-def test_java_library_passes_its_own_tests(gregor, work):
+def test_java_library_passes_its_own_tests(gregor, work, exclusive):
+    exclusive("java")
     shutil.copytree(TESTKIT / "java", work / "java", ignore=shutil.ignore_patterns("example", "target"))
     run("mvn", "--quiet", "--batch-mode", "test", cwd=work / "java", env=library_environment(gregor), timeout=1800)
 

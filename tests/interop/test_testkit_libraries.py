@@ -121,7 +121,8 @@ def test_go_library(gregor, work, downloads, check):
     check_library(example, gregor, check, [*go_test, "./api"], lambda name: [*go_test, "-run", name, "./failing"])
 
 
-def test_rust_library(gregor, work, downloads, check):
+def test_rust_library(gregor, work, exclusive, check):
+    exclusive("rust")
     example = install(RustExample, gregor, work)
     cargo_test = ["cargo", "test", "--quiet", "--test"]
     check_library(
