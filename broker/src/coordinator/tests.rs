@@ -99,9 +99,7 @@ struct CounterBroker {
 
 impl CounterBroker {
     async fn start() -> Self {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_named(1, Counter::TOPIC, 1);
         let runtime = CoordinatorRuntime::new(BrokerId(1), (), 1 << 10, fixture.partitions().clone());
         let mut broker = Self { fixture, runtime };

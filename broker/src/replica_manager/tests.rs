@@ -68,6 +68,14 @@ impl Fixture {
         }
     }
 
+    /// Returns a broker that has started with an empty disk, and has registered.
+    pub(crate) async fn registered() -> Self {
+        let mut fixture = Self::new();
+        fixture.start().await;
+        fixture.register();
+        fixture
+    }
+
     /// Loads the log directories, and returns the broker epoch of the previous clean shutdown, if any.
     pub(crate) async fn start(&mut self) -> Option<BrokerEpoch> {
         // Release the directory locks, as the exit of a process does.
@@ -224,9 +232,7 @@ fn broker_hosts_replicas_only_after_its_incarnation_is_registered() {
 #[test]
 fn follower_starts_fetching_and_stops_when_elected() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 2);
         let mut fetching = fixture.channels.take().unwrap().fetching;
         match fetching.recv().await {
@@ -250,9 +256,7 @@ fn min_insync_replicas(value: i32) -> Record {
 #[test]
 fn leader_commits_nothing_when_one_update_lowers_min_isr_and_moves_leadership() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         fixture.publish(&[min_insync_replicas(2)]);
         let partition = fixture.await_leader(1).await;
@@ -275,9 +279,7 @@ fn leader_commits_nothing_when_one_update_lowers_min_isr_and_moves_leadership() 
 #[test]
 fn clean_shutdown_epoch_is_reported_only_by_next_start() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         append(&fixture.await_leader(1).await);
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
@@ -296,9 +298,7 @@ fn clean_shutdown_epoch_is_reported_only_by_next_start() {
 #[test]
 fn checkpointed_high_watermark_survives_power_loss() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         append(&partition);
@@ -319,9 +319,7 @@ fn pending_deletions(fixture: &Fixture) -> usize {
 #[test]
 fn segments_deleted_by_retention_stay_deleted_after_power_loss() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         (0..3).for_each(|_| append(&partition));
@@ -343,9 +341,7 @@ fn segments_deleted_by_retention_stay_deleted_after_power_loss() {
 #[test]
 fn recreated_topic_does_not_inherit_checkpoints() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         let old = fixture.await_leader(1).await;
         (0..3).for_each(|_| append(&old));
@@ -370,9 +366,7 @@ fn recreated_topic_does_not_inherit_checkpoints() {
 #[test]
 fn recreated_topic_gets_new_log() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         let old = fixture.await_leader(1).await;
         append(&old);
@@ -391,9 +385,7 @@ fn recreated_topic_gets_new_log() {
 #[test]
 fn topic_leaves_no_directory_when_deleted_during_log_creation() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         for topic in 1..20 {
             fixture.create_topic(topic, 1);
             fixture.delete_topic(topic);
@@ -409,9 +401,7 @@ fn topic_leaves_no_directory_when_deleted_during_log_creation() {
 #[test]
 fn log_is_quarantined_when_metadata_does_not_assign_it() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         append(&fixture.await_leader(1).await);
         fixture.start().await;
@@ -429,9 +419,7 @@ fn log_is_quarantined_when_metadata_does_not_assign_it() {
 #[test]
 fn unopenable_log_is_reported_at_start_and_recreated_on_follower() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         append(&fixture.await_leader(1).await);
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
@@ -464,9 +452,7 @@ fn load_ignores_malformed_checkpoint_files() {
     for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint", "log-start-offset-checkpoint"] {
         for length in [0, 1, 9] {
             run(move || async move {
-                let mut fixture = Fixture::new();
-                fixture.start().await;
-                fixture.register();
+                let mut fixture = Fixture::registered().await;
                 fixture.create_topic(1, 1);
                 append(&fixture.await_leader(1).await);
                 // The record has timestamp 0, so retention moves the log start offset past it.
@@ -520,9 +506,7 @@ fn disk_failure_takes_only_its_replicas_offline_and_new_logs_use_other_disk() {
 #[test]
 fn failure_of_only_disk_leaves_no_directory_online() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         let (_trigger, stop) = runtime::sync::shutdown();
@@ -614,9 +598,7 @@ fn directory_fails_on_read_error_during_log_loading() {
 #[test]
 fn directory_stays_online_when_full_disk_prevents_checkpoint() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         (0..3).for_each(|_| append(&partition));

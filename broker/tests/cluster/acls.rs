@@ -2,9 +2,9 @@
 
 use crate::{
     authentication::{authenticate, connect_as, start},
-    authorization::{AUTHORIZER, error_codes, text},
+    authorization::{AUTHORIZER, error_codes},
     data::fetch_request,
-    support::{Cluster, RawConnection, batch, create_topic, eventually, list_offset, produce, run},
+    support::{Cluster, RawConnection, batch, create_topic, eventually, list_offset, produce, run, text},
 };
 use client::Connection;
 use protocol::{

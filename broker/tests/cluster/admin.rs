@@ -1,19 +1,15 @@
 //! Tests of the admin requests that `kafka-topics` and similar tools send.
 
-use crate::support::{CLUSTER, Cluster, create_topic, eventually, leader, metadata, run};
+use crate::support::{CLUSTER, Cluster, create_topic, eventually, leader, metadata, run, text};
 use protocol::{
     error_code::ErrorCode,
     messages::{
         ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest,
-        DescribeTopicPartitionsRequest, MetadataRequest, StrBytes, create_topics_request::CreatableTopic,
+        DescribeTopicPartitionsRequest, MetadataRequest, create_topics_request::CreatableTopic,
         delete_topics_request::DeleteTopicState, describe_configs_request::DescribeConfigsResource,
         describe_topic_partitions_request::TopicRequest, metadata_request::MetadataRequestTopic, topic_name,
     },
 };
-
-fn text(text: &'static str) -> StrBytes {
-    StrBytes::from_static_str(text)
-}
 
 #[test]
 fn kafka_topics_creates_lists_describes_and_deletes() {
@@ -111,8 +107,7 @@ fn every_broker_forwards_create_topics_to_controller() {
 fn metadata_auto_creates_topic_once_and_only_when_allowed() {
     run(3, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let metadata_request = |allow| {
             let topic = MetadataRequestTopic::default().with_name(Some(topic_name("wanted")));
             MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(allow)
@@ -133,8 +128,7 @@ fn metadata_auto_creates_topic_once_and_only_when_allowed() {
 fn describe_configs_returns_only_local_broker_configs() {
     run(4, || async {
         let cluster = Cluster::start(2);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let resource = |kind: i8, name: &'static str| {
             DescribeConfigsResource::default()
                 .with_resource_type(kind)
@@ -167,8 +161,7 @@ fn describe_configs_returns_only_local_broker_configs() {
 fn client_listener_rejects_inter_broker_apis_when_one_listener_is_configured() {
     run(5, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let described = connection.call_at(2, &DescribeClusterRequest::default()).await.unwrap();
         assert_eq!((described.brokers[0].host.as_str(), described.brokers[0].port), ("10.0.0.1", 9092));
         let probe = protocol::internal::BrokerProbeRequest {

@@ -60,8 +60,7 @@ fn create_partitions_is_visible_in_metadata_when_broker_responds() {
 fn elect_leaders_restores_preferred_leader() {
     run(2, || async {
         let mut cluster = Cluster::start_with(3, &[("auto.leader.rebalance.enable", "false")]);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let preferred = leader(&connection, "orders", 0).await;
         drop(connect_to_leader(&connection, "orders").await);
@@ -183,8 +182,7 @@ fn reassignment_loses_no_acknowledged_record_under_load() {
     for seed in [11, 12, 13] {
         run(seed, || async {
             let cluster = Cluster::start(4);
-            cluster.await_brokers().await;
-            let connection = Cluster::connect(1).await;
+            let connection = cluster.connect_when_ready().await;
             let id = create_topic(&connection, "orders", 1, 2, &[("file.delete.delay.ms", "1000")]).await;
             let from = replicas(&connection, "orders").await;
             let to: Vec<i32> = (1..=4).filter(|id| !from.contains(id)).collect();
@@ -218,8 +216,7 @@ fn reassignment_loses_no_acknowledged_record_under_load() {
 fn stalled_reassignment_is_listed_and_can_be_cancelled() {
     run(4, || async {
         let mut cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         let from = replicas(&connection, "orders").await;
         assert_eq!(reassign(&connection, "orders", None).await, ErrorCode::NoReassignmentInProgress);

@@ -2,10 +2,10 @@
 
 use crate::{
     acls::{acl, create},
-    authorization::{AUTHORIZER, error_codes, generated, text},
+    authorization::{AUTHORIZER, error_codes, generated},
     support::{
         CLUSTER, Cluster, RawConnection, batch, create_topic, default_deadline, eventually, leader, metadata, produce,
-        run,
+        run, text,
     },
 };
 use client::{ClientError, Connection, ConnectionOptions};

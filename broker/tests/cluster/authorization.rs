@@ -11,7 +11,7 @@ use crate::{
     groups::{self, commit, coordinator},
     support::{
         CLUSTER, Cluster, RawConnection, batch, connect, connect_to_leader, eventually, list_offset, metadata, produce,
-        produce_request, run,
+        produce_request, run, text,
     },
 };
 use bytes::Bytes;
@@ -124,10 +124,6 @@ async fn denies_generated_request(api: &Api) -> bool {
     connection.send(&[&(frame.len() as i32).to_be_bytes()[..], &frame].concat()).await;
     let codes = decode_error_codes(api, connection.next().await.expect(api.name));
     !codes.is_empty() && codes.iter().all(|code| DENIALS.contains(code))
-}
-
-pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 fn orders() -> TopicName {

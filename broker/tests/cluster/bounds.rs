@@ -7,9 +7,9 @@
 mod generator;
 
 use crate::{
-    authorization::{LogLines, ONLY_ADMIN, ONLY_NODES, restart, text},
+    authorization::{LogLines, ONLY_ADMIN, ONLY_NODES, restart},
     groups::{commit, coordinator, fetch},
-    support::{CLUSTER, Cluster, batch, connect, connect_to_leader, create_topic, eventually, metadata, run},
+    support::{CLUSTER, Cluster, batch, connect, connect_to_leader, create_topic, eventually, metadata, run, text},
 };
 use bytes::{Bytes, BytesMut};
 use generator::{Scale, TOPIC, Target, WorstRequest};

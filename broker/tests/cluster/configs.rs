@@ -1,12 +1,12 @@
 //! Tests of dynamic configuration changes on running brokers.
 
-use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, produce_request, run};
+use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, produce_request, run, text};
 use client::Connection;
 use protocol::{
     error_code::ErrorCode,
     messages::{
         AlterConfigsRequest, ConsumerGroupHeartbeatRequest, DescribeConfigsRequest, GroupId,
-        IncrementalAlterConfigsRequest, StrBytes, alter_configs_request,
+        IncrementalAlterConfigsRequest, alter_configs_request,
         describe_configs_request::DescribeConfigsResource,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         topic_name,
@@ -16,10 +16,6 @@ use protocol::{
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const GROUP: i8 = 32;
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
 
 /// Sets one config of a resource with IncrementalAlterConfigs, or deletes it if `value` is `None`.
 async fn set(connection: &Connection, kind: i8, name: &str, key: &str, value: Option<&str>) -> ErrorCode {
@@ -92,8 +88,7 @@ fn dynamic_config_takes_effect_without_restart() {
 fn produce_succeeds_when_min_isr_is_raised_above_replication_factor() {
     run(2, || async {
         let cluster = Cluster::start(2);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
         assert_eq!(set(&connection, TOPIC, "orders", "min.insync.replicas", Some("2")).await, ErrorCode::None);
@@ -113,8 +108,7 @@ fn produce_succeeds_when_min_isr_is_raised_above_replication_factor() {
 fn broker_rejects_invalid_config_changes_and_serves_legacy_alter_configs() {
     run(3, || async {
         let cluster = Cluster::start(2);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         assert_eq!(set(&connection, BROKER, "2", "log.retention.ms", Some("5")).await, ErrorCode::InvalidRequest);
         assert_eq!(set(&connection, BROKER, "1", "node.id", Some("5")).await, ErrorCode::InvalidRequest);
         assert_eq!(

@@ -86,8 +86,7 @@ fn api_versions_returns_invalid_request_without_client_software_name() {
 fn pipelined_requests_get_responses_in_request_order() {
     run(4, || async {
         let cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let leader = leader(&connection, "orders", 0).await;
         connect_to_leader(&connection, "orders").await;
@@ -127,8 +126,7 @@ fn pipelined_requests_get_responses_in_request_order() {
 fn delayed_fetch_blocks_later_requests_on_its_connection() {
     run(5, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         let mut raw = RawConnection::connect(&Cluster::address(1)).await;
@@ -186,8 +184,7 @@ fn broker_closes_connection_after_idle_timeout() {
 fn requests_complete_when_larger_than_queued_max_request_bytes() {
     run(8, || async {
         let cluster = Cluster::start_with(1, &[RELAXED_LIMITS, ("queued.max.request.bytes", "1000")]);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         let large = "x".repeat(200_000);
@@ -214,8 +211,7 @@ fn requests_complete_when_larger_than_queued_max_request_bytes() {
 fn broker_closes_connection_when_client_does_not_read_responses() {
     run(9, || async {
         let cluster = Cluster::start_with(1, &[("connections.max.idle.ms", "3000")]);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         let large = "x".repeat(900_000);

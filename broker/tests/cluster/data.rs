@@ -60,8 +60,7 @@ pub(crate) fn values(response: &FetchResponse) -> Vec<String> {
 fn produce_and_fetch_round_trip_in_every_version() {
     run(1, || async {
         let cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let id = create_topic(&connection, "orders", 1, 3, &[]).await;
         let connection = connect_to_leader(&connection, "orders").await;
         let mut written = Vec::new();
@@ -103,8 +102,7 @@ fn produce_and_fetch_round_trip_in_every_version() {
 fn delayed_fetch_completes_on_append_or_after_max_wait() {
     run(2, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         let started = time::now();
@@ -133,8 +131,7 @@ fn delayed_fetch_completes_on_append_or_after_max_wait() {
 fn invalid_produce_returns_error_code_and_appends_nothing() {
     run(3, || async {
         let cluster = Cluster::start_with(3, &[("auto.create.topics.enable", "false")]);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[("max.message.bytes", "200")]).await;
         create_topic(&connection, "keyed", 1, 1, &[("cleanup.policy", "compact")]).await;
         let connection = connect_to_leader(&connection, "orders").await;
@@ -174,8 +171,7 @@ fn invalid_produce_returns_error_code_and_appends_nothing() {
 fn non_leader_returns_current_leader_and_its_endpoint() {
     run(4, || async {
         let cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         let at = leader(&connection, "orders", 0).await;
@@ -199,8 +195,7 @@ fn non_leader_returns_current_leader_and_its_endpoint() {
 fn acks_zero_produce_gets_no_response_and_closes_connection_on_error() {
     run(5, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         let mut raw = RawConnection::connect(&Cluster::address(1)).await;
@@ -218,8 +213,7 @@ fn acks_zero_produce_gets_no_response_and_closes_connection_on_error() {
 fn idempotent_producer_writes_each_batch_once() {
     run(6, || async {
         let cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let connection = connect_to_leader(&connection, "orders").await;
         let mut ids = Vec::new();
@@ -258,8 +252,7 @@ fn idempotent_producer_writes_each_batch_once() {
 fn incremental_fetch_returns_only_changed_partitions() {
     run(7, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         let full = |session_id, epoch| {
@@ -293,8 +286,7 @@ fn incremental_fetch_returns_only_changed_partitions() {
 fn invalid_fetch_returns_same_error_codes_as_kafka() {
     run(8, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         produce(&connection, "orders", 0, batch(&["a"]), -1).await;
@@ -323,8 +315,7 @@ fn invalid_fetch_returns_same_error_codes_as_kafka() {
 fn offset_for_leader_epoch_returns_epoch_end_offset() {
     run(9, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         produce(&connection, "orders", 0, batch(&["a", "b"]), -1).await;
@@ -353,8 +344,7 @@ fn offset_for_leader_epoch_returns_epoch_end_offset() {
 fn inter_broker_plane_serves_replication_but_not_produce() {
     run(10, || async {
         let cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let at = leader(&connection, "orders", 0).await;
         produce(&connect_to_leader(&connection, "orders").await, "orders", 0, batch(&["a"]), -1).await;
@@ -370,8 +360,7 @@ fn inter_broker_plane_serves_replication_but_not_produce() {
 fn broker_recompresses_batches_to_topic_compression_type() {
     run(1, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let id = create_topic(&connection, "orders", 1, 1, &[("compression.type", "gzip")]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
         let response = produce(&to_leader, "orders", 0, batch(&[&"x".repeat(2_000)]), -1).await;
@@ -415,8 +404,7 @@ fn first_request_succeeds_when_topic_was_just_created() {
 fn produce_succeeds_when_cluster_never_issued_producer_id() {
     run(32, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         for (producer_id, sequence, offset) in [(70_000, 0, 0), (70_001, 17, 1)] {
@@ -434,8 +422,7 @@ fn new_leader_detects_retry_when_it_never_had_deleted_batch() {
     for log_start in [4, 3] {
         run(33, move || async move {
             let mut cluster = Cluster::start(3);
-            cluster.await_brokers().await;
-            let connection = Cluster::connect(1).await;
+            let connection = cluster.connect_when_ready().await;
             create_topic(&connection, "orders", 1, 2, &[("min.insync.replicas", "1")]).await;
             let connection = connect_to_leader(&connection, "orders").await;
             let state = async || metadata(&connection, &["orders"]).await.topics[0].partitions[0].clone();

@@ -1,6 +1,6 @@
 //! Protocol-level tests of consumer groups: rebalances, offset commits and coordinator failover.
 
-use crate::support::{Cluster, RELAXED_LIMITS, create_topic, eventually, metadata, run};
+use crate::support::{Cluster, RELAXED_LIMITS, create_topic, eventually, metadata, run, text};
 use bytes::Bytes;
 use client::Connection;
 use protocol::{
@@ -8,7 +8,7 @@ use protocol::{
     messages::{
         ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, GroupId,
         HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, ListGroupsRequest,
-        OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, StrBytes, SyncGroupRequest, SyncGroupResponse,
+        OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest, SyncGroupResponse,
         consumer_group_heartbeat_request::TopicPartitions,
         join_group_request::JoinGroupRequestProtocol,
         leave_group_request::MemberIdentity,
@@ -21,10 +21,6 @@ use protocol::{
 };
 use runtime::{simulation::disk::FileCorruption, task, time};
 use std::time::Duration;
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
 
 fn group(name: &str) -> GroupId {
     GroupId(text(name))
@@ -155,8 +151,7 @@ pub(crate) async fn cluster(nodes: i32) -> Cluster {
             ("group.initial.rebalance.delay.ms", "100"),
         ],
     );
-    cluster.await_brokers().await;
-    let connection = Cluster::connect(1).await;
+    let connection = cluster.connect_when_ready().await;
     create_topic(&connection, "orders", 1, nodes as i16, &[]).await;
     cluster
 }
@@ -312,8 +307,7 @@ fn coordinator_is_unavailable_and_keeps_member_while_below_min_isr() {
             ("group.initial.rebalance.delay.ms", "100"),
         ];
         let mut cluster = Cluster::start_with(5, &configs);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let (id, connection) = coordinator(1, "g", None).await;
         let joined = join_as_new_member(&connection, "g").await;
@@ -440,8 +434,7 @@ fn consumer_group_reconciles_assignment_and_survives_coordinator_failover() {
             ("group.consumer.heartbeat.interval.ms", "1000"),
         ];
         let mut cluster = Cluster::start_with(3, &configs);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 2, 3, &[]).await;
         let (first, connection) = coordinator(1, "g", None).await;
         assert_eq!(consumer_heartbeat(&connection, "one", 0, None).await, (ErrorCode::None, 1, Some(vec![0, 1])));

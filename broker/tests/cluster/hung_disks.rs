@@ -15,8 +15,7 @@ use std::time::Duration;
 /// Also returns the hung and the healthy partition.
 async fn hung_node() -> (Cluster, Connection, [i32; 2]) {
     let cluster = Cluster::start_on(1, 2, &[("gregor.log.dir.io.timeout.ms", "10000")]);
-    cluster.await_brokers().await;
-    let connection = Cluster::connect(1).await;
+    let connection = cluster.connect_when_ready().await;
     create_topic(&connection, "orders", 2, 1, &[]).await;
     for index in 0..2 {
         let is_written = async || produce(&connection, "orders", index, batch(&["a"]), 1).await.error_code == 0;

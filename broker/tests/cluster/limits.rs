@@ -18,8 +18,7 @@ use std::time::Duration;
 /// Starts one node with the topic `orders`.
 async fn single_node(configs: &[(&str, &str)]) -> (Cluster, Connection) {
     let cluster = Cluster::start_with(1, &[&[RELAXED_LIMITS], configs].concat());
-    cluster.await_brokers().await;
-    let connection = Cluster::connect(1).await;
+    let connection = cluster.connect_when_ready().await;
     create_topic(&connection, "orders", 1, 1, &[]).await;
     connect_to_leader(&connection, "orders").await;
     (cluster, connection)

@@ -1,11 +1,11 @@
 //! Tests of several listeners, and of the inter-broker listener that clients and brokers share.
 
 use crate::{
-    authorization::{error_codes, text},
+    authorization::error_codes,
     data::fetch_request,
     support::{
         Cluster, RawConnection, batch, connect, connect_to_leader, create_topic, eventually, leader, metadata, produce,
-        run,
+        run, text,
     },
 };
 use client::{Connection, ConnectionOptions};
@@ -21,8 +21,7 @@ use std::time::Duration;
 
 /// Creates `orders` with a replica on each broker. Returns a connection to its leader, and the leader's id.
 async fn replicated_topic(cluster: &Cluster) -> (Connection, i32, TopicId) {
-    cluster.await_brokers().await;
-    let connection = Cluster::connect(1).await;
+    let connection = cluster.connect_when_ready().await;
     let id = create_topic(&connection, "orders", 1, 3, &[("min.insync.replicas", "3")]).await;
     (connect_to_leader(&connection, "orders").await, leader(&connection, "orders", 0).await, id)
 }

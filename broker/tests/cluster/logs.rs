@@ -44,8 +44,7 @@ async fn delete(connection: &Connection, topic: &str, offset: i64) -> ErrorCode 
 fn deleted_records_stay_deleted_after_leader_failover() {
     run(21, || async {
         let mut cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
         for _ in 0..10 {
@@ -90,8 +89,7 @@ fn deleted_records_stay_deleted_after_leader_failover() {
 fn follower_rejoins_isr_when_leader_log_starts_inside_batch() {
     run(22, || async {
         let mut cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let first = leader(&connection, "orders", 0).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
@@ -125,8 +123,7 @@ fn follower_rejoins_isr_when_leader_log_starts_inside_batch() {
 fn invalid_delete_records_returns_same_error_codes_as_kafka() {
     run(22, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         create_topic(&connection, "table", 1, 1, &[("cleanup.policy", "compact")]).await;
         connect_to_leader(&connection, "table").await;
@@ -148,8 +145,7 @@ fn invalid_delete_records_returns_same_error_codes_as_kafka() {
 fn describe_log_dirs_returns_directories_and_their_replicas() {
     run(23, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         for topic in ["orders", "audit"] {
             create_topic(&connection, topic, 2, 1, &[]).await;
         }
@@ -179,8 +175,7 @@ fn describe_log_dirs_returns_directories_and_their_replicas() {
 fn describe_producers_returns_active_producers() {
     run(24, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
         let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(0);
@@ -204,8 +199,7 @@ fn describe_producers_returns_active_producers() {
 fn former_leader_forgets_uncommitted_batch_when_its_log_ends_at_new_leaders_log_start() {
     run(27, || async {
         let mut cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 2, &[("flush.messages", "1")]).await;
         let to_first = connect_to_leader(&connection, "orders").await;
         assert_eq!(produce(&to_first, "orders", 0, batch(&["a"]), -1).await.error_code, 0);
@@ -246,8 +240,7 @@ fn former_leader_forgets_uncommitted_batch_when_its_log_ends_at_new_leaders_log_
 fn replica_is_quarantined_and_rebuilt_when_durable_records_are_corrupt() {
     run(25, || async {
         let mut cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[("segment.bytes", "1048576")]).await;
         let first = leader(&connection, "orders", 0).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
@@ -288,8 +281,7 @@ fn replica_is_quarantined_and_rebuilt_when_durable_records_are_corrupt() {
 fn log_directory_failure_takes_its_replicas_offline_but_not_broker() {
     run(26, || async {
         let cluster = Cluster::start_on(3, 2, &[]);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 12, 3, &[]).await;
         let leaders = async || {
             let described = metadata(&connection, &["orders"]).await;

@@ -32,8 +32,7 @@ use std::{cell::Cell, rc::Rc, time::Duration};
 /// Starts a single node with the topic `orders`.
 async fn single_node(configs: &[(&str, &str)]) -> (Cluster, Connection) {
     let cluster = Cluster::start_with(1, configs);
-    cluster.await_brokers().await;
-    let connection = Cluster::connect(1).await;
+    let connection = cluster.connect_when_ready().await;
     create_topic(&connection, "orders", 1, 1, &[]).await;
     (cluster, connect_to_leader(&connection, "orders").await)
 }
@@ -495,8 +494,7 @@ fn inter_broker_listener_reads_large_request_when_client_budget_is_exhausted() {
 fn healthy_directory_serves_new_topics_while_fsync_hangs_on_another() {
     run(23, || async {
         let cluster = Cluster::start_on(1, 2, &[]);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         cluster.set_second_disk_faults(1, DiskFaults { stalled_sync: true, ..DiskFaults::default() });
         // Half of the logs go to the second directory: more than the 64 that a directory creates concurrently.
         create_topic(&connection, "audit", 140, 1, &[]).await;

@@ -2,9 +2,9 @@
 
 use crate::{
     authentication::{connect_as, start},
-    authorization::{error_codes, text},
+    authorization::error_codes,
     data::fetch_request,
-    support::{Cluster, batch, create_topic, eventually, list_offset, produce, produce_request, run},
+    support::{Cluster, batch, create_topic, eventually, list_offset, produce, produce_request, run, text},
 };
 use client::{Connection, ConnectionOptions};
 use protocol::{

@@ -27,8 +27,7 @@ fn leader_names_follower_in_rack_of_consumer_only_with_selector() {
     for has_selector in [false, true] {
         run(1, move || async move {
             let cluster = Cluster::start_with(3, if has_selector { &[SELECTOR] } else { &[] });
-            cluster.await_brokers().await;
-            let connection = Cluster::connect(1).await;
+            let connection = cluster.connect_when_ready().await;
             let id = create_topic(&connection, "orders", 1, 3, &[]).await;
             let connection = connect_to_leader(&connection, "orders").await;
             let leader = leader(&connection, "orders", 0).await;
@@ -48,8 +47,7 @@ fn leader_names_follower_in_rack_of_consumer_only_with_selector() {
 fn consumer_is_redirected_in_session_and_wakes_on_high_watermark_of_follower() {
     run(2, || async {
         let cluster = Cluster::start_with(3, &[SELECTOR]);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let id = create_topic(&connection, "orders", 1, 3, &[]).await;
         let connection = connect_to_leader(&connection, "orders").await;
         let follower = leader(&connection, "orders", 0).await % 3 + 1;

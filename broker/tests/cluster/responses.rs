@@ -3,7 +3,7 @@
 use crate::{
     data::fetch_request,
     groups::coordinator,
-    support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, list_offset, produce, run},
+    support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, list_offset, produce, run, text},
 };
 use client::Connection;
 use protocol::{
@@ -12,7 +12,7 @@ use protocol::{
         AlterClientQuotasRequest, AlterPartitionReassignmentsRequest, ConsumerGroupDescribeRequest,
         ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
         DescribeGroupsRequest, GroupId, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListOffsetsRequest,
-        OffsetFetchRequest, StrBytes, TransactionalId,
+        OffsetFetchRequest, TransactionalId,
         alter_client_quotas_request::{EntityData, EntryData, OpData},
         alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
         delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
@@ -25,10 +25,6 @@ use protocol::{
 use runtime::{task, time};
 use std::time::Duration;
 
-fn text(text: &'static str) -> StrBytes {
-    StrBytes::from_static_str(text)
-}
-
 async fn move_replica(connection: &Connection, to: i32) {
     let partition = ReassignablePartition::default().with_replicas(Some(vec![to.into()]));
     let topic = ReassignableTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
@@ -39,8 +35,7 @@ async fn move_replica(connection: &Connection, to: i32) {
 /// connection and the id of another broker.
 async fn error_of_waiting_fetch(change: impl AsyncFnOnce(&Connection, i32)) -> ErrorCode {
     let cluster = Cluster::start(3);
-    cluster.await_brokers().await;
-    let connection = Cluster::connect(1).await;
+    let connection = cluster.connect_when_ready().await;
     let id = create_topic(&connection, "orders", 1, 1, &[]).await;
     let to_leader = connect_to_leader(&connection, "orders").await;
     let request = fetch_request("orders", id, 0, 1, 20_000);
@@ -74,8 +69,7 @@ fn waiting_fetch_gets_unknown_topic_when_its_topic_is_deleted() {
 fn delete_records_returns_low_watermark_when_it_times_out() {
     run(1, || async {
         let mut cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
         produce(&to_leader, "orders", 0, batch(&["a", "b"]), -1).await;
@@ -171,8 +165,7 @@ fn empty_group_id_is_looked_up_by_describe_and_delete() {
 fn leader_names_itself_from_version_16_when_leader_epoch_of_fetch_is_old() {
     run(1, || async {
         let cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         let other = leader(&connection, "orders", 0).await % 3 + 1;
         move_replica(&connection, other).await;
@@ -193,8 +186,7 @@ fn leader_names_itself_from_version_16_when_leader_epoch_of_fetch_is_old() {
 fn list_offsets_rejects_duplicate_once_and_unsupported_timestamp_first() {
     run(1, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 1, &[]).await;
         let partitions = vec![ListOffsetsPartition::default(); 2];
         let topic = ListOffsetsTopic::default().with_name(topic_name("orders")).with_partitions(partitions);
@@ -210,8 +202,7 @@ fn list_offsets_rejects_duplicate_once_and_unsupported_timestamp_first() {
 fn unknown_quota_can_be_removed_but_not_set() {
     run(1, || async {
         let cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         for (remove, expected) in [(true, ErrorCode::None), (false, ErrorCode::InvalidRequest)] {
             let user = EntityData::default().with_entity_type(text("user")).with_entity_name(Some(text("alice")));
             let operation = OpData::default().with_key(text("no_such_rate")).with_value(1.0).with_remove(remove);

@@ -12,8 +12,7 @@ use std::time::Duration;
 fn controlled_shutdown_moves_leadership_promptly() {
     run(1, || async {
         let mut cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 1, 3, &[("min.insync.replicas", "2")]).await;
         let old = leader(&connection, "orders", 0).await;
         produce(&connect_to_leader(&connection, "orders").await, "orders", 0, batch(&["before"]), -1).await;
@@ -44,8 +43,7 @@ fn acknowledged_records_survive_leader_power_loss() {
     for seed in 1..=5 {
         run(seed, || async {
             let mut cluster = Cluster::start(3);
-            cluster.await_brokers().await;
-            let connection = Cluster::connect(1).await;
+            let connection = cluster.connect_when_ready().await;
             create_topic(&connection, "orders", 1, 3, &[("min.insync.replicas", "2")]).await;
             let old = leader(&connection, "orders", 0).await;
             let first = connect_to_leader(&connection, "orders").await;
@@ -82,8 +80,7 @@ fn acknowledged_records_survive_leader_power_loss() {
 fn single_node_keeps_topics_and_records_across_restart() {
     run(9, || async {
         let mut cluster = Cluster::start(1);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let id = create_topic(&connection, "orders", 1, 1, &[]).await;
         connect_to_leader(&connection, "orders").await;
         produce(&connection, "orders", 0, batch(&["a", "b", "c"]), -1).await;
@@ -104,8 +101,7 @@ fn single_node_keeps_topics_and_records_across_restart() {
 fn cluster_shutdown_does_not_wait_for_stopped_controllers() {
     run(10, || async {
         let mut cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 6, 3, &[]).await;
         let started = time::now();
         for id in 1..=3 {
@@ -136,8 +132,7 @@ fn broker_retries_without_quorum_and_serves_when_controllers_return() {
 fn broker_sees_new_topic_id_when_topic_was_recreated_while_it_was_down() {
     run(12, || async {
         let mut cluster = Cluster::start(3);
-        cluster.await_brokers().await;
-        let connection = Cluster::connect(1).await;
+        let connection = cluster.connect_when_ready().await;
         let first = create_topic(&connection, "orders", 1, 3, &[]).await;
         let to_leader = connect_to_leader(&connection, "orders").await;
         assert_eq!(produce(&to_leader, "orders", 0, batch(&["old"]), -1).await.error_code, 0);

@@ -303,6 +303,17 @@ impl Cluster {
         })
         .await;
     }
+
+    /// Returns a new connection to broker 1, once it lists all brokers.
+    pub async fn connect_when_ready(&self) -> Connection {
+        self.await_brokers().await;
+        Self::connect(1).await
+    }
+}
+
+/// Returns a string of a message.
+pub fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
 }
 
 /// Connects to an address, and retries until the connection succeeds.

@@ -1,6 +1,6 @@
 //! Protocol-level tests of the transaction coordinator: its topic, both protocols, timeouts, failover and inspection.
 
-use crate::support::{Cluster, connect_to_leader, create_topic, eventually, list_offset, metadata, run};
+use crate::support::{Cluster, connect_to_leader, create_topic, eventually, list_offset, metadata, run, text};
 use client::Connection;
 use protocol::{
     error_code::ErrorCode,
@@ -12,10 +12,6 @@ use std::time::Duration;
 type Producer = (i64, i16);
 
 const NEW_INSTANCE: Producer = (-1, -1);
-
-fn text(text: &'static str) -> StrBytes {
-    StrBytes::from_static_str(text)
-}
 
 fn payments() -> TransactionalId {
     TransactionalId(text("payments"))

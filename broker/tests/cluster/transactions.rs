@@ -2,7 +2,7 @@
 
 use crate::data::fetch_request;
 use crate::groups;
-use crate::support::{Cluster, create_topic, default_deadline, eventually, metadata, produce_request, run};
+use crate::support::{Cluster, create_topic, default_deadline, eventually, metadata, produce_request, run, text};
 use client::Connection;
 use futures_util::future::join_all;
 use protocol::{
@@ -12,7 +12,7 @@ use protocol::{
     internal::{with_decision, with_leader_epochs},
     messages::{
         AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, CreateTopicsRequest, EndTxnRequest, FindCoordinatorRequest,
-        GroupId, InitProducerIdRequest, OffsetFetchRequest, Request, StrBytes, TransactionalId, TxnOffsetCommitRequest,
+        GroupId, InitProducerIdRequest, OffsetFetchRequest, Request, TransactionalId, TxnOffsetCommitRequest,
         WriteTxnMarkersRequest,
         add_partitions_to_txn_request::AddPartitionsToTxnTopic,
         create_topics_request::{CreatableReplicaAssignment, CreatableTopic},
@@ -35,10 +35,6 @@ const TOPIC: &str = "orders";
 const GROUP: &str = "readers";
 /// Each broker leads one partition, so that every test has a local and a remote coordinator.
 const PARTITIONS: [i32; 3] = [0, 1, 2];
-
-fn text(text: &'static str) -> StrBytes {
-    StrBytes::from_static_str(text)
-}
 
 async fn start(replicas: i16, configs: &[(&str, &str)]) -> Cluster {
     let cluster = Cluster::start_with(3, &[&[("transaction.state.log.num.partitions", "1")], configs].concat());

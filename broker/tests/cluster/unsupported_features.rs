@@ -1,20 +1,16 @@
 //! Tests of the APIs for ACLs, client quotas and SCRAM credentials in a cluster that uses none of them.
 
-use crate::support::{Cluster, run};
+use crate::support::{Cluster, run, text};
 use client::Connection;
 use protocol::{
     error_code::ErrorCode,
     messages::{
         CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
-        DescribeUserScramCredentialsRequest, ListTransactionsRequest, StrBytes, create_acls_request::AclCreation,
+        DescribeUserScramCredentialsRequest, ListTransactionsRequest, create_acls_request::AclCreation,
         delete_acls_request::DeleteAclsFilter, describe_client_quotas_request::ComponentData,
         describe_user_scram_credentials_request::UserName,
     },
 };
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
 
 async fn connect_to_one_broker() -> (Cluster, Connection) {
     let cluster = Cluster::start(1);

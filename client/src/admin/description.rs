@@ -9,7 +9,7 @@ use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::metadata_response::MetadataResponseTopic;
+use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{DescribeClusterResponse, StrBytes, WireBrokerId, topic_name};
 use std::collections::BTreeMap;
 
@@ -149,13 +149,9 @@ fn ids(brokers: &[WireBrokerId]) -> Vec<BrokerId> {
     brokers.iter().map(|broker| BrokerId(broker.0)).collect()
 }
 
-impl TopicDescription {
-    pub(super) fn from_metadata(topic: &MetadataResponseTopic) -> Option<(String, Result<Self, ClientError>)> {
-        let name = topic.name.as_ref()?.to_string();
-        if let Some(error) = ClientError::from_code(topic.error_code, None) {
-            return Some((name, Err(error)));
-        }
-        let partition = topic.partitions.iter().map(|partition| PartitionDescription {
+impl From<&MetadataResponsePartition> for PartitionDescription {
+    fn from(partition: &MetadataResponsePartition) -> Self {
+        Self {
             partition: PartitionIndex(partition.partition_index),
             leader: BrokerId::from_wire(partition.leader_id.0),
             leader_epoch: LeaderEpoch(partition.leader_epoch),
@@ -164,8 +160,17 @@ impl TopicDescription {
             eligible_leader_replicas: None,
             last_known_eligible_leader_replicas: None,
             offline_replicas: ids(&partition.offline_replicas),
-        });
-        let mut partitions: Vec<PartitionDescription> = partition.collect();
+        }
+    }
+}
+
+impl TopicDescription {
+    pub(super) fn from_metadata(topic: &MetadataResponseTopic) -> Option<(String, Result<Self, ClientError>)> {
+        let name = topic.name.as_ref()?.to_string();
+        if let Some(error) = ClientError::from_code(topic.error_code, None) {
+            return Some((name, Err(error)));
+        }
+        let mut partitions: Vec<_> = topic.partitions.iter().map(PartitionDescription::from).collect();
         partitions.sort_by_key(|partition| partition.partition);
         let described = Self { topic_id: TopicId(topic.topic_id), is_internal: topic.is_internal, partitions };
         Some((name, Ok(described)))

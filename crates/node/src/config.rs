@@ -7,7 +7,7 @@ mod validation;
 use crate::NodeError;
 use broker::{BrokerConfig, ListenerConfig};
 use controller::{ControllerConfig, DynamicQuorumConfig, address::host_and_port};
-use metadata::config::{Properties, limits};
+use metadata::config::{Properties, file::split_list, limits};
 use protocol::ids::BrokerId;
 use quorum::QuorumAddresses;
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
@@ -194,10 +194,6 @@ fn log_directories(list: Option<&str>) -> Result<Vec<PathBuf>, NodeError> {
 
 fn invalid(key: &str, reason: &str) -> NodeError {
     NodeError::InvalidConfig { key: key.to_owned(), reason: reason.to_owned() }
-}
-
-fn split_list(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
 fn is_wildcard(host: &str) -> bool {

@@ -24,9 +24,7 @@ fn read(partition: &Arc<Partition>, from: i64) -> Result<LogReadResult, FetchErr
 
 /// Returns a broker that leads topic 1 as the only ISR member, with a flipped bit in the first of several segments.
 async fn corrupt_leader() -> (Fixture, Arc<Partition>) {
-    let mut fixture = Fixture::new();
-    fixture.start().await;
-    fixture.register();
+    let mut fixture = Fixture::registered().await;
     let resource = ConfigResource::Topic("orders".into());
     fixture.publish(&[Record::Config { resource, name: "segment.bytes".into(), value: Some("1024".into()) }]);
     fixture.create_topic(1, 1);
@@ -132,9 +130,7 @@ fn corrupt_replica_is_rebuilt_after_restart_when_broker_stops_before_failover() 
 #[test]
 fn unopenable_log_is_kept_while_partition_has_no_leader() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         append(&fixture.await_leader(1).await);
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
@@ -157,9 +153,7 @@ fn unopenable_log_is_kept_while_partition_has_no_leader() {
 #[test]
 fn unopenable_log_does_not_block_recreated_topic() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         append(&fixture.await_leader(1).await);
         fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
@@ -178,9 +172,7 @@ fn replica_gets_log_when_removed_and_added_back_during_creation() {
     let replicas = |replicas: &[i32]| with_replicas(leader_change(1, Some(2), &[2]), replicas);
     let (away, back) = (replicas(&[2]), replicas(&[1, 2]));
     run(|| async move {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 2);
         time::sleep(Duration::from_micros(20)).await;
         fixture.publish(&[away]);
@@ -195,9 +187,7 @@ fn replica_gets_log_when_removed_and_added_back_during_creation() {
 fn removed_replica_is_quarantined_after_unclean_election() {
     for (isr, kept) in [(&[2][..], true), (&[1, 2], false)] {
         run(move || async move {
-            let mut fixture = Fixture::new();
-            fixture.start().await;
-            fixture.register();
+            let mut fixture = Fixture::registered().await;
             fixture.create_topic(1, 1);
             append(&fixture.await_leader(1).await);
             // Broker 1 was the only ISR member. It receives all later changes in one metadata update.
@@ -254,9 +244,7 @@ fn has_file(fixture: &Fixture, name: &str) -> bool {
 #[test]
 fn unrecovered_marker_survives_clean_shutdowns_until_log_is_recovered() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         append(&fixture.await_leader(1).await);
         for clean in [None, Some(BrokerEpoch(7)), Some(BrokerEpoch(8))] {
@@ -276,9 +264,7 @@ fn unrecovered_marker_survives_clean_shutdowns_until_log_is_recovered() {
 
 /// Returns a broker whose only log of topic 1 has one record and cannot be opened.
 async fn unopenable(others: Vec<simulated::SimDisk>) -> Fixture {
-    let mut fixture = Fixture::new();
-    fixture.start().await;
-    fixture.register();
+    let mut fixture = Fixture::registered().await;
     fixture.create_topic(1, 1);
     append(&fixture.await_leader(1).await);
     fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
@@ -318,9 +304,7 @@ fn unopenable_log_is_quarantined_after_topic_deletion() {
 #[test]
 fn load_keeps_records_when_log_start_checkpoint_has_flipped_bit() {
     run(|| async {
-        let mut fixture = Fixture::new();
-        fixture.start().await;
-        fixture.register();
+        let mut fixture = Fixture::registered().await;
         fixture.create_topic(1, 1);
         let partition = fixture.await_leader(1).await;
         (0..5).for_each(|_| append(&partition));

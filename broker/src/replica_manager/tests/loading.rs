@@ -31,9 +31,7 @@ fn load_leaves_directories_of_others_unchanged() {
 /// Returns a stopped broker with two logs of one partition. The first has three records. The second started empty in a
 /// later leader epoch, while the first disk was left out, and has `records`.
 async fn with_two_logs(records: usize) -> Fixture {
-    let mut fixture = Fixture::new();
-    fixture.start().await;
-    fixture.register();
+    let mut fixture = Fixture::registered().await;
     fixture.create_topic(1, 1);
     let partition = fixture.await_leader(1).await;
     (0..3).for_each(|_| append(&partition));
@@ -88,9 +86,7 @@ fn copy_log(fixture: &Fixture) -> simulated::SimDisk {
 fn load_quarantines_stale_copy_after_deletions_and_elections() {
     for (elections, start) in [(0, 2), (2, 4), (20, 0)] {
         run(move || async move {
-            let mut fixture = Fixture::new();
-            fixture.start().await;
-            fixture.register();
+            let mut fixture = Fixture::registered().await;
             fixture.create_topic(1, 1);
             let partition = fixture.await_leader(1).await;
             (0..3).for_each(|_| append(&partition));

@@ -144,22 +144,24 @@ fn cooperative_member_revokes_only_moved_partitions() {
     });
 }
 
+async fn check_auto_commit_on_close(options: GroupOptions) {
+    let cluster = FakeCluster::start(1, 2).await;
+    (0..2).for_each(|partition| append(&cluster, partition, 5));
+    let auto_commit = GroupOptions { auto_commit_interval: Some(LONG), ..options };
+    let (one, listener) = member(&cluster, auto_commit.clone());
+    poll_until(&[&one], |read| read.len() == 10).await;
+    one.close(LONG).await;
+    assert_eq!(listener.events(), ["assigned 0 1", "revoked 0 1"]);
+    assert!(cluster.group(|group| group.members().is_empty()), "the member has left the group");
+    let (two, _) = member(&cluster, auto_commit);
+    append(&cluster, 0, 3);
+    let read = poll_until(&[&two], |read| read.len() >= 3).await;
+    assert_eq!(read.iter().map(|record| record.offset.0).collect::<Vec<_>>(), [5, 6, 7]);
+}
+
 #[test]
 fn next_member_resumes_from_auto_commit_on_close() {
-    run_real_and_simulated(|| async {
-        let cluster = FakeCluster::start(1, 2).await;
-        (0..2).for_each(|partition| append(&cluster, partition, 5));
-        let auto_commit = GroupOptions { auto_commit_interval: Some(LONG), ..options(Assignor::Range) };
-        let (one, listener) = member(&cluster, auto_commit.clone());
-        poll_until(&[&one], |read| read.len() == 10).await;
-        one.close(LONG).await;
-        assert_eq!(listener.events(), ["assigned 0 1", "revoked 0 1"]);
-        assert!(cluster.group(|group| group.members().is_empty()), "the member has left the group");
-        let (two, _) = member(&cluster, auto_commit);
-        append(&cluster, 0, 3);
-        let read = poll_until(&[&two], |read| read.len() >= 3).await;
-        assert_eq!(read.iter().map(|record| record.offset.0).collect::<Vec<_>>(), [5, 6, 7]);
-    });
+    run_real_and_simulated(|| check_auto_commit_on_close(options(Assignor::Range)));
 }
 
 #[test]
@@ -303,23 +305,25 @@ fn poll_reports_rejected_join_and_fenced_instance_id() {
     });
 }
 
+async fn check_max_poll_interval(options: GroupOptions) {
+    let cluster = FakeCluster::start(1, 1).await;
+    let short_interval = GroupOptions { max_poll_interval: Duration::from_millis(500), ..options };
+    let (one, listener) = member(&cluster, short_interval);
+    poll_until(&[&one], |_| owned(&one) == 1).await;
+    assert_eq!(
+        one.poll(Duration::from_millis(800)).await,
+        Ok(Vec::new()),
+        "time inside a poll does not count against max.poll.interval.ms"
+    );
+    assert_eq!(owned(&one), 1);
+    wait_until("the member has left the group", || cluster.group(|group| group.members().is_empty())).await;
+    poll_until(&[&one], |_| listener.events().len() == 3).await;
+    assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
+}
+
 #[test]
 fn member_leaves_after_max_poll_interval_and_rejoins_on_next_poll() {
-    run_real_and_simulated(|| async {
-        let cluster = FakeCluster::start(1, 1).await;
-        let short_interval = GroupOptions { max_poll_interval: Duration::from_millis(500), ..options(Assignor::Range) };
-        let (one, listener) = member(&cluster, short_interval);
-        poll_until(&[&one], |_| owned(&one) == 1).await;
-        assert_eq!(
-            one.poll(Duration::from_millis(800)).await,
-            Ok(Vec::new()),
-            "time inside a poll does not count against max.poll.interval.ms"
-        );
-        assert_eq!(owned(&one), 1);
-        wait_until("the member has left the group", || cluster.group(|group| group.members().is_empty())).await;
-        poll_until(&[&one], |_| listener.events().len() == 3).await;
-        assert_eq!(listener.events(), ["assigned 0", "lost 0", "assigned 0"]);
-    });
+    run_real_and_simulated(|| check_max_poll_interval(options(Assignor::Range)));
 }
 
 #[test]

@@ -8,14 +8,14 @@ use crate::{
 };
 use administration::health::{AddressOrigin, ClusterHealth, ProbePlan};
 use client::{
-    BrokerId, ClientError, IsolationLevel, LeaderEpoch, PartitionIndex, PartitionName, TopicId,
+    BrokerId, ClientError, IsolationLevel, PartitionName, TopicId,
     admin::{PartitionDescription, TopicDescription},
 };
 use futures_util::future::join_all;
 use protocol::messages::{
     DescribeConfigsRequest, DescribeLogDirsRequest, DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse,
-    StrBytes, WireBrokerId, describe_configs_request::DescribeConfigsResource,
-    describe_topic_partitions_request::TopicRequest, metadata_response::MetadataResponsePartition, topic_name,
+    StrBytes, describe_configs_request::DescribeConfigsResource, describe_topic_partitions_request::TopicRequest,
+    topic_name,
 };
 use runtime::time;
 use std::{collections::BTreeMap, sync::Arc};
@@ -198,23 +198,6 @@ impl Sampler {
     }
 }
 
-fn ids(brokers: &[WireBrokerId]) -> Vec<BrokerId> {
-    brokers.iter().map(|broker| BrokerId(broker.0)).collect()
-}
-
-fn describe_partition(partition: &MetadataResponsePartition) -> PartitionDescription {
-    PartitionDescription {
-        partition: PartitionIndex(partition.partition_index),
-        leader: BrokerId::from_wire(partition.leader_id.0),
-        leader_epoch: LeaderEpoch(partition.leader_epoch),
-        replicas: ids(&partition.replica_nodes),
-        isr: ids(&partition.isr_nodes),
-        eligible_leader_replicas: None,
-        last_known_eligible_leader_replicas: None,
-        offline_replicas: ids(&partition.offline_replicas),
-    }
-}
-
 /// Returns the topics of the metadata, with the offsets, sizes and rates that they had before.
 fn topics_of(metadata: &MetadataResponse, before: &ClusterSnapshot) -> Topics {
     let mut topics = Topics::new();
@@ -222,7 +205,7 @@ fn topics_of(metadata: &MetadataResponse, before: &ClusterSnapshot) -> Topics {
         let (Some(name), topic_id) = (&topic.name, TopicId(topic.topic_id)) else { continue };
         let known = before.topics.get(name.as_str()).filter(|known| known.topic_id == topic_id);
         let partition = |partition: &MetadataResponsePartition| {
-            let (description, failed) = (describe_partition(partition), Vec::new());
+            let (description, failed) = (PartitionDescription::from(partition), Vec::new());
             let Some(known) = known.and_then(|known| known.partitions.get(partition.partition_index as usize)) else {
                 return PartitionStatus {
                     description,

@@ -5,7 +5,7 @@ use crate::support::*;
 use gregor_storage::{Log, LogConfig, LogError, RecoveryMode};
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
-    record_batch::{batches, patch},
+    record_batch::patch,
 };
 use runtime::{
     disk::{Disk, OpenMode},
@@ -30,22 +30,6 @@ fn batches_at(offsets: &[i64]) -> Vec<u8> {
         batch
     };
     offsets.iter().flat_map(at).collect()
-}
-
-fn base_offsets(log: &Log) -> Vec<i64> {
-    let (mut at, mut found) = (log.log_start_offset(), Vec::new());
-    while at < log.log_end_offset() {
-        let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("offset should be in range");
-        read.check().expect("data should be valid");
-        let bytes = read.slice.read().expect("read should succeed");
-        found.extend(batches(&bytes).map(|batch| batch.expect("batch is complete").0.base_offset.0));
-        at = read.next_offset.max(at.plus(1));
-    }
-    found
-}
-
-async fn close(mut log: Log) {
-    log.close().expect("disk is healthy").await.expect("disk is healthy");
 }
 
 /// Flips a bit of a file. Bits count from the lowest one of the first byte.

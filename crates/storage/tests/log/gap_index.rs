@@ -6,7 +6,7 @@ use gregor_storage::{CleanError, CleanerConfig, Log, LogConfig, ReadError, Recov
 use protocol::{
     compression::Compression,
     ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
-    record_batch::{BatchBuilder, batches, patch},
+    record_batch::{BatchBuilder, patch},
 };
 use runtime::{
     disk::Disk,
@@ -65,10 +65,6 @@ async fn cleaned(disk: &Disk) -> Log {
     log
 }
 
-async fn close(mut log: Log) {
-    log.close().expect("disk is healthy").await.expect("disk is healthy");
-}
-
 /// Flips the lowest bit of the base offset of a batch of the closed segment.
 fn flip(device: &simulation::disk::SimDisk, batch: usize) {
     let position = (batch * keyed(0).len() + 7) as u64;
@@ -80,19 +76,6 @@ fn is_corrupt_at(log: &Log, offset: i64) -> bool {
         Ok(slice) => slice.check().is_err_and(|error| error.is_corruption()),
         Err(error) => matches!(error, ReadError::Log(error) if error.is_corruption()),
     }
-}
-
-/// Returns the base offsets of all batches, and asserts that each batch is valid.
-fn base_offsets(log: &Log) -> Vec<i64> {
-    let (mut at, mut found) = (log.log_start_offset(), Vec::new());
-    while at < log.log_end_offset() {
-        let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("offset should be in range");
-        read.check().expect("data should be valid");
-        let bytes = read.slice.read().expect("read should succeed");
-        found.extend(batches(&bytes).map(|batch| batch.expect("batch is complete").0.base_offset.0));
-        at = read.next_offset.max(at.plus(1));
-    }
-    found
 }
 
 fn all_offsets() -> Vec<i64> {

@@ -199,3 +199,20 @@ pub fn assert_matches_model(log: &Log, model: &LogModel) {
     }
     assert_eq!(epochs, model.epochs(), "leader epochs must match the batches");
 }
+
+/// Returns the base offsets of all batches, and asserts that each batch is valid.
+pub fn base_offsets(log: &Log) -> Vec<i64> {
+    let (mut at, mut found) = (log.log_start_offset(), Vec::new());
+    while at < log.log_end_offset() {
+        let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("offset should be in range");
+        read.check().expect("data should be valid");
+        let bytes = read.slice.read().expect("read should succeed");
+        found.extend(batches(&bytes).map(|batch| batch.expect("batch is complete").0.base_offset.0));
+        at = read.next_offset.max(at.plus(1));
+    }
+    found
+}
+
+pub async fn close(mut log: Log) {
+    log.close().expect("disk is healthy").await.expect("disk is healthy");
+}
