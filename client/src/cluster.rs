@@ -262,12 +262,6 @@ impl Cluster {
         Some((state.view.leader(partition)?, state.view.topic(&partition.topic)?.topic_id))
     }
 
-    /// Returns the cached leader of each partition, from the same metadata.
-    pub fn leaders<'a>(&self, partitions: impl IntoIterator<Item = &'a PartitionName>) -> Vec<Option<Leader>> {
-        let state = self.handle.shared.state.lock();
-        partitions.into_iter().map(|partition| state.view.leader(partition)).collect()
-    }
-
     /// Applies a leader hint from an error response (KIP-951) to a request for the topic with `topic_id`.
     pub fn update_leader(
         &self,

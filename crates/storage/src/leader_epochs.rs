@@ -41,11 +41,6 @@ impl LeaderEpochs {
         self.entries.last().copied()
     }
 
-    /// Returns the entry with the lowest epoch.
-    pub fn earliest(&self) -> Option<EpochEntry> {
-        self.entries.first().copied()
-    }
-
     /// Records that `leader_epoch` starts at `start_offset`, after removing conflicting entries: those with the same or
     /// a higher epoch, or the same or a higher start offset. Does nothing if the latest entry has this epoch and does
     /// not start later (`LeaderEpochFileCache.assign`). Returns whether the cache changed.

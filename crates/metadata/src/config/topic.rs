@@ -61,8 +61,6 @@ pub struct TopicConfig {
     pub compression_type: CompressionType,
     /// `compression.gzip.level`: applies when the broker recompresses a batch with gzip.
     pub compression_gzip_level: i32,
-    /// `compression.lz4.level`, which is parsed but does not affect recompression.
-    pub compression_lz4_level: i32,
     /// `compression.zstd.level`: applies when the broker recompresses a batch with zstd.
     pub compression_zstd_level: i32,
     /// `delete.retention.ms`: how long log compaction retains tombstones.
@@ -107,8 +105,6 @@ pub struct TopicConfig {
     pub segment_bytes: u64,
     /// `segment.index.bytes`: the index size at which the active segment rolls.
     pub segment_index_bytes: u64,
-    /// `segment.jitter.ms`, which is parsed but does not affect segment rolling.
-    pub segment_jitter_ms: u64,
     /// `segment.ms`: the age at which the active segment rolls even if it is not full.
     pub segment_ms: u64,
     /// The same as [`ElectionConfig::unclean_recovery_strategy`].
@@ -184,7 +180,6 @@ impl TopicConfig {
             cleanup_policy: CleanupPolicy { delete: has("delete"), compact: has("compact") },
             compression_type: compression_type(&value.text("compression.type")),
             compression_gzip_level: value.int("compression.gzip.level"),
-            compression_lz4_level: value.int("compression.lz4.level"),
             compression_zstd_level: value.int("compression.zstd.level"),
             delete_retention_ms: value.unsigned("delete.retention.ms"),
             file_delete_delay_ms: value.unsigned("file.delete.delay.ms"),
@@ -207,7 +202,6 @@ impl TopicConfig {
             retention_ms: u64::try_from(value.long("retention.ms")).ok(),
             segment_bytes: value.optional("internal.segment.bytes").unwrap_or_else(|| value.unsigned("segment.bytes")),
             segment_index_bytes: value.unsigned("segment.index.bytes"),
-            segment_jitter_ms: value.unsigned("segment.jitter.ms"),
             segment_ms: value.unsigned("segment.ms"),
             unclean_recovery_strategy: RecoveryStrategy::from_reader(&value),
         }

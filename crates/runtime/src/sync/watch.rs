@@ -173,11 +173,6 @@ impl<T> Receiver<T> {
         Ref(self.shared.read())
     }
 
-    /// Returns whether there is a change that this receiver has not seen.
-    pub fn has_changed(&self) -> bool {
-        self.shared.state().version != self.seen
-    }
-
     /// Returns whether all senders have been dropped.
     pub fn is_closed(&self) -> bool {
         self.shared.state().senders == 0

@@ -317,7 +317,6 @@ fn waiters_wake_in_same_order_with_same_seed() {
 fn watch_keeps_latest_value_and_wakes_receivers() {
     run(1, || async {
         let (send, mut receive) = watch::channel(0);
-        assert!(!receive.has_changed());
         send.send(1).unwrap();
         send.send(2).unwrap();
         receive.changed().await.unwrap();

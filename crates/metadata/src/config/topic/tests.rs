@@ -18,7 +18,6 @@ fn topic_has_kafka_defaults_without_overrides() {
         },
         compression_type: Producer,
         compression_gzip_level: -1,
-        compression_lz4_level: 9,
         compression_zstd_level: 3,
         delete_retention_ms: 86400000,
         file_delete_delay_ms: 60000,
@@ -47,7 +46,6 @@ fn topic_has_kafka_defaults_without_overrides() {
         ),
         segment_bytes: 1073741824,
         segment_index_bytes: 10485760,
-        segment_jitter_ms: 0,
         segment_ms: 604800000,
         unclean_recovery_strategy: Balanced,
     }

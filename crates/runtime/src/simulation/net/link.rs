@@ -19,10 +19,6 @@ pub enum LinkDelay {
     Constant(Duration),
     /// Uniformly distributed between these two bounds.
     Uniform(Duration, Duration),
-    /// Exponentially distributed with this mean.
-    Exponential(Duration),
-    /// The usual latency, the slow latency, and the probability of the slow one in parts per thousand.
-    Bimodal(Duration, Duration, u32),
 }
 
 /// The configuration of one direction of a link.
@@ -133,14 +129,6 @@ impl LinkDelay {
         match self {
             Self::Constant(delay) => nanos(delay),
             Self::Uniform(low, high) => between(draw, nanos(low), nanos(high).max(nanos(low))),
-            Self::Exponential(mean) => {
-                // Inverse transform sampling from a point in (0, 1], capped at twenty times the mean.
-                let point = ((draw >> 11) + 1) as f64 / (1u64 << 53) as f64;
-                (nanos(mean) as f64 * (-point.ln()).min(20.0)) as u64
-            }
-            Self::Bimodal(usual, slow, slow_per_thousand) => {
-                nanos(if chance(draw, u64::from(slow_per_thousand)) { slow } else { usual })
-            }
         }
     }
 }
@@ -159,7 +147,5 @@ mod tests {
         let ms = Duration::from_millis;
         assert_eq!(mean_ms(LinkDelay::Constant(ms(7))), 7.0);
         assert!((mean_ms(LinkDelay::Uniform(ms(2), ms(4))) - 3.0).abs() < 0.1);
-        assert!((mean_ms(LinkDelay::Exponential(ms(5))) - 5.0).abs() < 0.3);
-        assert!((mean_ms(LinkDelay::Bimodal(ms(1), ms(101), 100)) - 11.0).abs() < 1.5);
     }
 }
