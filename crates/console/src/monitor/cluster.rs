@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use protocol::messages::{
     DescribeConfigsRequest, DescribeLogDirsRequest, DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse,
     StrBytes, describe_configs_request::DescribeConfigsResource, describe_topic_partitions_request::TopicRequest,
-    topic_name,
+    metadata_response::MetadataResponsePartition, topic_name,
 };
 use runtime::time;
 use std::{collections::BTreeMap, sync::Arc};
@@ -144,7 +144,9 @@ impl Sampler {
             let Some(topic) = described.name.as_ref().and_then(|name| topics.get_mut(name.as_str())) else { continue };
             for partition in &described.partitions {
                 if let Some(known) = topic.partitions.get_mut(partition.partition_index as usize) {
-                    known.description.eligible_leader_replicas = partition.eligible_leader_replicas.as_deref().map(ids);
+                    let eligible = partition.eligible_leader_replicas.as_ref();
+                    known.description.eligible_leader_replicas =
+                        eligible.map(|ids| ids.iter().map(|id| BrokerId(id.0)).collect());
                 }
             }
         }
