@@ -62,7 +62,7 @@ pub fn print_verdict(health: &ClusterHealth) {
         println!("{}: {message}", severity.name());
     }
     if problems.is_empty() {
-        let partitions = health.topics.values().map(|topic| topic.partitions.len()).sum();
+        let partitions: usize = health.topics.values().map(|topic| topic.partitions.len()).sum();
         let mut facts = vec![output::counted(health.brokers.len(), "broker")];
         facts.extend(health.active_controller().map(|id| format!("active controller {id}")));
         facts.extend((partitions > 0).then(|| format!("{} in sync", output::counted(partitions, "partition"))));
