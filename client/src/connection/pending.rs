@@ -19,11 +19,6 @@ impl<R: Request> PendingResponse<R> {
         Self { call, version, response: PhantomData }
     }
 
-    /// Returns the API version of the request and its response.
-    pub fn version(&self) -> i16 {
-        self.version
-    }
-
     /// Waits for the response and decodes it.
     ///
     /// # Errors

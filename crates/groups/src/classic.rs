@@ -273,11 +273,6 @@ impl ClassicGroup {
         }
     }
 
-    /// Returns the group id.
-    pub fn group(&self) -> &GroupId {
-        &self.group
-    }
-
     /// Returns the current rebalance state.
     pub fn state(&self) -> ClassicGroupState {
         self.state

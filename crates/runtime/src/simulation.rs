@@ -33,7 +33,7 @@ mod trace;
 pub use crate::observe::{Event, EventEnvelope, NodeId};
 pub use clock::{Timer, now_ns, set_clock, sleep_until_ns};
 pub(crate) use clock::{local_now, local_wall};
-pub use context::{ProcessId, check_alive, current_process, seed};
+pub use context::{ProcessId, check_alive, current_process};
 pub(crate) use executor::{SimJoinHandle, spawn};
 pub(crate) use hold::injected_delay;
 pub use hold::{MessageCounts, hold, message_counts};

@@ -173,8 +173,3 @@ pub fn check_alive() -> io::Result<ProcessId> {
         _ => Err(io::Error::other("this node has crashed")),
     }
 }
-
-/// Returns the seed of the current run.
-pub fn seed() -> u64 {
-    sim(|sim| sim.seed)
-}

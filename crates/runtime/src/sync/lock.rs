@@ -132,16 +132,6 @@ impl<T> Lock<T> {
         }
     }
 
-    /// Returns the value without locking, since the mutable borrow is exclusive.
-    pub fn get_mut(&mut self) -> &mut T {
-        self.value.get_mut().expect("the lock is not poisoned")
-    }
-
-    /// Consumes the lock and returns its value.
-    pub fn into_inner(self) -> T {
-        self.value.into_inner().expect("the lock is not poisoned")
-    }
-
     #[track_caller]
     fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         match self.value.try_lock() {
