@@ -11,7 +11,7 @@ use crate::{
     groups::{self, commit, coordinator},
     support::{
         CLUSTER, Cluster, RawConnection, batch, connect, connect_to_leader, eventually, list_offset, metadata, produce,
-        produce_request, run,
+        produce_request, run, text,
     },
 };
 use bytes::Bytes;
@@ -24,7 +24,10 @@ use protocol::{
     internal::*,
     messages::*,
 };
-use runtime::{sync::Lock, time};
+use runtime::{
+    sync::{Lock, LockRank},
+    time,
+};
 use std::{collections::BTreeSet, fmt::Debug, sync::Arc, time::Duration};
 use tracing::{Dispatch, field::Field, span, subscriber::NoSubscriber};
 
@@ -121,10 +124,6 @@ async fn denies_generated_request(api: &Api) -> bool {
     connection.send(&[&(frame.len() as i32).to_be_bytes()[..], &frame].concat()).await;
     let codes = decode_error_codes(api, connection.next().await.expect(api.name));
     !codes.is_empty() && codes.iter().all(|code| DENIALS.contains(code))
-}
-
-pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 fn orders() -> TopicName {
@@ -504,7 +503,7 @@ fn broker_warns_once_and_logs_one_short_line_per_request_when_clients_are_denied
     run(5, || async {
         // With a single subscriber, `tracing` lets another test's thread disable a log statement for all threads.
         let _second = Dispatch::new(NoSubscriber::new());
-        let lines = Arc::new(Lock::new(u8::MAX, Vec::new()));
+        let lines = Arc::new(Lock::new(LockRank::Innermost, Vec::new()));
         let _guard = tracing::subscriber::set_default(LogLines(lines.clone()));
         let mut cluster = groups::cluster(1).await;
         restart(&mut cluster, 1, ONLY_ADMIN, &[]).await;

@@ -22,3 +22,4 @@ pub mod security_errors;
 pub mod topic_name;
 pub mod transaction;
 pub mod tree;
+pub mod wording;

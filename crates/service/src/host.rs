@@ -7,9 +7,6 @@
 
 mod output;
 mod processes;
-mod watchdog;
-
-pub use watchdog::run_watchdog;
 
 use crate::{
     gateway::{HostCommand, HostEvent},
@@ -20,7 +17,7 @@ use processes::Processes;
 use proxy::{FrameSink, FrameSource, Frames};
 use runtime::{
     net::{Listener, Stream},
-    sync::{Lock, mpsc},
+    sync::{Lock, LockRank, mpsc},
     task, time,
 };
 use scenario::Scenario;
@@ -37,8 +34,6 @@ use std::{
 /// The address of every port.
 pub const LOOPBACK: &str = "127.0.0.1";
 
-/// The rank of the host's locks, none of which is held while another is acquired.
-const RANK: u8 = 212;
 /// The recording and the simulated disks keep all requests in memory.
 const REQUEST_BYTES_MAX: usize = 128 << 20;
 /// What a small request costs in memory, in bytes.
@@ -71,7 +66,7 @@ struct Sockets {
 
 impl Host {
     /// Opens the ports for a scenario's service, but starts none of its processes. Starts this program as
-    /// `sim watchdog`, which must call [`run_watchdog`].
+    /// `sim watchdog`, which must call [`supervisor::watchdog::run_watchdog`].
     ///
     /// # Errors
     /// There is no free port, or the temporary directory cannot be written.
@@ -80,7 +75,7 @@ impl Host {
         let ((commands, commanded), (reported, events)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let sockets = Arc::new(Sockets {
             events: reported.clone(),
-            connections: Lock::new(RANK, BTreeMap::new()),
+            connections: Lock::new(LockRank::ServiceHost, BTreeMap::new()),
             last_id: AtomicU64::new(0),
             request_bytes: AtomicUsize::new(0),
         });

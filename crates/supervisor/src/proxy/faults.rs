@@ -1,17 +1,18 @@
 //! Request faults: what a test asks for, whether it can work, and which request gets it.
 
-use super::{RANK, RecordedRequest};
-use crate::{SupervisorError, error::unknown};
+use super::RecordedRequest;
+use crate::SupervisorError;
 use protocol::{
     api::{API_TABLE, Api, Plane},
     error_code::ErrorCode,
+    wording::unknown,
 };
 use proxy::{
     Effect, FiredFault, When,
     rejection::{self, Rejection, Selection},
     subjects::{self, GROUPS, PARTITION_LISTS, TRANSACTIONAL_ID},
 };
-use runtime::sync::{Lock, ShutdownTrigger, shutdown};
+use runtime::sync::{Lock, LockRank, ShutdownTrigger, shutdown};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -89,7 +90,7 @@ pub struct RequestFaults(Lock<(u64, BTreeMap<u64, ArmedFault>)>);
 
 impl Default for RequestFaults {
     fn default() -> Self {
-        Self(Lock::new(RANK, (0, BTreeMap::new())))
+        Self(Lock::new(LockRank::Supervisor, (0, BTreeMap::new())))
     }
 }
 
@@ -173,12 +174,8 @@ impl RequestFault {
     }
 
     fn matches(&self, request: &RecordedRequest) -> bool {
-        let has_partition = |all: &Vec<i32>| self.partition.is_none_or(|index| all.contains(&index));
         request.api == self.api
-            && self.client_id.as_ref().is_none_or(|id| *id == request.client_id)
-            && (self.transactional_id.is_none() || self.transactional_id == request.subjects.transactional_id)
-            && self.group.as_ref().is_none_or(|group| request.subjects.groups.contains(group))
-            && self.topic.as_ref().is_none_or(|topic| request.subjects.topics.get(topic).is_some_and(has_partition))
+            && request.matches(&self.selection(), self.client_id.as_deref(), self.transactional_id.as_deref())
     }
 
     fn check(&self) -> Result<Effect, SupervisorError> {
