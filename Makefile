@@ -11,7 +11,7 @@ GREGOR = target/debug/gregor
 OPTIMISED = $(filter-out 0,$(RELEASE))
 SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
 # Every development target selects the same packages and features, so that all of them share one build.
-DEVELOPMENT = --workspace --features simulation
+DEVELOPMENT = --workspace
 # The benchmark program is a workspace of its own.
 BENCH_MANIFEST = --manifest-path tests/bench/Cargo.toml
 BENCH_BUILD = $(BENCH_MANIFEST) --target-dir target/bench --locked
@@ -26,14 +26,16 @@ STATIC = $(shell uname -m)-unknown-linux-gnu
 help: ## List these targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
 
-build: ## Build gregor with the simulator, at target/debug/gregor
+build: ## Build gregor and its simulator, gregor-sim, in target/debug
 	$(CARGO) build $(DEVELOPMENT)
 
-server: $(if $(OPTIMISED),release,build)
+# A part of `build`, with the same features: everything but the simulator.
+server: $(if $(OPTIMISED),release)
+	$(if $(OPTIMISED),,$(CARGO) build $(DEVELOPMENT) --bin gregor)
 
 simulator: ## Build the optimised simulator, at target/gregor-sim
-	$(CARGO) build --profile simulator -p gregor --features simulation,mimalloc
-	packaging/strip target/simulator/gregor target/gregor-sim
+	$(CARGO) build --profile simulator -p gregor-simulator --features mimalloc
+	packaging/strip target/simulator/gregor-sim target/gregor-sim
 
 release: ## Build the optimised server, without the simulator, and strip it to target/gregor
 	$(CARGO) build --release
@@ -115,7 +117,7 @@ $(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
 	$(INTEROP_VENV)/bin/pip install --quiet -r $<
 	touch $@
 
-interop: server $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java'
+interop: $(if $(OPTIMISED),release,build) $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java'
 	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)'
 
 upgrade-test: release ## Upgrade a cluster from an earlier version under load, and roll it back; FROM=commit

@@ -1,19 +1,15 @@
-//! Embeds the scenario files in the crate, so that a scenario name resolves identically on every host.
+//! Computes the code version, and embeds the scenario files, so that a name resolves identically on every host.
 
 #![allow(clippy::disallowed_methods, reason = "a build script runs on the build host")]
 
-use std::{env, error::Error, fmt::Write, fs, path::Path};
+use std::{env, error::Error, fs, path::Path};
 
-const SCENARIOS: &str = "../scenarios";
+const SCENARIOS: &str = "../../scenarios";
 
 fn main() -> Result<(), Box<dyn Error>> {
+    code_version::emit()?;
     println!("cargo:rerun-if-changed={SCENARIOS}");
-    let mut entries = String::new();
-    for path in glob::glob(&format!("{SCENARIOS}/**/[!.]*.toml"))? {
-        let path = path?;
-        let name = path.strip_prefix(SCENARIOS)?.with_extension("");
-        writeln!(entries, "    ({name:?}, {:?}),", fs::read_to_string(&path)?)?;
-    }
-    fs::write(Path::new(&env::var("OUT_DIR")?).join("scenarios.rs"), format!("&[\n{entries}]"))?;
+    let scenarios = code_version::scenarios(SCENARIOS)?;
+    fs::write(Path::new(&env::var("OUT_DIR")?).join("scenarios.rs"), format!("&{scenarios:?}"))?;
     Ok(())
 }

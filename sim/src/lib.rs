@@ -5,6 +5,8 @@
 //! Everything except [`world`], [`run`] and the workloads is plain code that is tested without a simulated cluster.
 
 pub mod access;
+pub mod batch;
+pub mod built_in;
 pub mod event;
 pub mod external;
 pub mod invariants;

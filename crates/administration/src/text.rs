@@ -1,5 +1,8 @@
 //! Pure. Parts of messages.
 
+use client::BrokerId;
+use std::collections::BTreeSet;
+
 /// Returns a number with a noun, which gets an `s` unless the number is 1.
 pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
@@ -8,4 +11,18 @@ pub fn count(number: usize, noun: &str) -> String {
 /// Formats items as a comma-separated list without spaces.
 pub fn comma_list<T: ToString>(items: &[T]) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// Returns `broker 4` or `brokers 4,5`.
+pub fn brokers_named(ids: &BTreeSet<BrokerId>) -> String {
+    format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, comma_list(&Vec::from_iter(ids)))
+}
+
+/// Formats a size with a decimal unit, such as `1.5 MB`.
+pub fn format_bytes(bytes: u64) -> String {
+    let units = [("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("KB", 1e3)];
+    match units.into_iter().find(|(_, factor)| bytes as f64 >= *factor) {
+        Some((unit, factor)) => format!("{:.1} {unit}", bytes as f64 / factor),
+        None => format!("{bytes} B"),
+    }
 }

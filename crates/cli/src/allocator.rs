@@ -7,12 +7,6 @@
 use runtime::{task, time};
 use std::time::Duration;
 
-/// Only `make simulator` enables this. Tests keep the allocator of the release build, because they measure a node's
-/// memory.
-#[cfg(feature = "mimalloc")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// The interval at which a node checks whether its resident memory has grown.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Free memory is released after a growth by this fraction.

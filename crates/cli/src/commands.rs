@@ -1,11 +1,12 @@
 //! The `gregor` subcommands. Each has one file, one variant in [`Command`] and one match arm in [`run`].
 
 use crate::{
+    Program, help,
     logging::{self, LogFormat, LogOptions},
     output::CliError,
 };
-use clap::{Parser, Subcommand};
-use std::{process::ExitCode, sync::LazyLock};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use std::process::ExitCode;
 
 mod acl;
 mod bootstrap;
@@ -34,15 +35,16 @@ mod transaction;
 mod verify;
 
 pub use bootstrap::BootstrapArgs;
+pub use test::TestArgs;
 
 /// A Kafka-compatible broker with a deterministic simulator: run a whole cluster from one seed, and replay it.
 ///
 /// Without a command, starts a development server that listens on localhost only and stores its data in ./gregor-data.
 #[derive(Parser)]
-#[command(name = "gregor", version = version(), disable_help_subcommand = true)]
+#[command(name = "gregor", disable_help_subcommand = true)]
 #[command(after_help = "Examples:\n  gregor\n  gregor --tls --sasl scram\n  gregor cluster start -n 3\n  gregor sim \
          run leader-power-loss")]
-pub struct Cli {
+struct Cli {
     /// Log filter, such as `info` or `gregor_broker=debug,info` (default: the GREGOR_LOG environment variable)
     #[arg(long, global = true, value_name = "FILTER")]
     log: Option<String>,
@@ -55,26 +57,34 @@ pub struct Cli {
     command: Option<Command>,
 }
 
+/// The headings of `--help`, each with the first variant of [`Command`] that it covers.
+const HEADINGS: [(&str, &str); 4] = [
+    ("Develop and test", "cluster"),
+    ("Work with topics and groups", "topic"),
+    ("Operate a cluster", "server"),
+    ("Set up this tool", "profile"),
+];
+
 #[derive(Subcommand)]
 enum Command {
-    Server(server::ServerArgs),
-    Storage(storage::StorageArgs),
     Cluster(cluster::ClusterArgs),
     Console(console::ConsoleArgs),
-    Broker(broker::BrokerArgs),
-    Quorum(quorum::QuorumArgs),
+    Sim(sim::SimArgs),
+    Test(test::TestArgs),
+    Verify(verify::VerifyArgs),
     Topic(topic::TopicArgs),
-    Config(config::ConfigArgs),
     Produce(produce::ProduceArgs),
     Consume(consume::ConsumeArgs),
     Group(group::GroupArgs),
     Transaction(transaction::TransactionArgs),
-    Acl(acl::AclArgs),
-    Verify(verify::VerifyArgs),
-    Log(log::LogArgs),
-    Sim(sim::SimArgs),
+    Server(server::ServerArgs),
     Doctor(doctor::DoctorArgs),
-    Test(test::TestArgs),
+    Config(config::ConfigArgs),
+    Acl(acl::AclArgs),
+    Broker(broker::BrokerArgs),
+    Quorum(quorum::QuorumArgs),
+    Storage(storage::StorageArgs),
+    Log(log::LogArgs),
     Profile(profile::ProfileArgs),
     InstallTools(install_tools::InstallToolsArgs),
     Completion(completion::CompletionArgs),
@@ -115,18 +125,24 @@ pub const SERVER_LOG_FILTER: &str = "warn,openraft=error,gregor_requests=info,gr
 /// The timeout of an admin request.
 pub const ADMIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// Returns the version string, which also shows whether this binary includes the simulator, and its cryptography.
-fn version() -> &'static str {
-    static VERSION: LazyLock<String> = LazyLock::new(|| {
-        let simulator = if cfg!(feature = "simulation") { " with the simulator" } else { "" };
-        format!("{}{simulator} (cryptography: {})", env!("CARGO_PKG_VERSION"), security::provider_name())
-    });
-    &VERSION
+/// Returns the version string, which also shows how much of the simulator the program includes, and its cryptography.
+fn version(program: &Program) -> String {
+    let simulator = match program.simulator {
+        Some(_) => " with the simulator",
+        None if runtime::HAS_SIMULATION => " with the simulator's runtime",
+        None => "",
+    };
+    format!("{}{simulator} (cryptography: {})", env!("CARGO_PKG_VERSION"), security::provider_name())
+}
+
+/// Returns the definition of the program's command line.
+fn definition(program: &Program) -> clap::Command {
+    program.define_simulator_commands(help::with_headings(Cli::command(), &HEADINGS).version(version(program)))
 }
 
 impl Cli {
     /// Initializes logging. `gregor server` does this later, because its configuration can set the log format.
-    pub fn init_logging(&self) {
+    fn init_logging(&self) {
         match self.command {
             Some(Command::Server(_)) => {}
             None => self.log_options().start(SERVER_LOG_FILTER),
@@ -141,24 +157,10 @@ impl Cli {
     }
 }
 
-/// Fails if a `gregor` from other source has started this program as its `gregor-sim`. The results would show nothing
-/// about that `gregor`.
-fn check_caller_version() -> Result<(), CliError> {
-    match std::env::var(crate::CALLER_VERSION_VARIABLE) {
-        Ok(caller) if caller != code_version::CODE_VERSION => Err(CliError::usage(format!(
-            "gregor has code version {caller}, but gregor-sim has {}: install the gregor-sim of the same build, or run \
-             gregor-sim directly",
-            code_version::CODE_VERSION
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// Runs the selected subcommand, or the development server if there is none.
-pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
-    if matches!(arguments.command, Some(Command::Sim(_) | Command::Cluster(_) | Command::Test(_))) {
-        check_caller_version()?;
-    }
+/// Parses the arguments of the process, and runs the selected subcommand, or the development server if there is none.
+pub fn run(program: &Program) -> Result<ExitCode, CliError> {
+    let arguments = Cli::from_arg_matches(&definition(program).get_matches()).unwrap_or_else(|error| error.exit());
+    arguments.init_logging();
     if arguments.command.is_some() && arguments.security.flags().is_enabled() {
         return Err(CliError::usage(
             "--tls and --sasl belong after `cluster start` or `test`: other commands connect with --command-config",
@@ -169,7 +171,7 @@ pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
         None => dev::run(arguments.security.flags()),
         Some(Command::Server(command)) => command.run(log_options),
         Some(Command::Storage(command)) => command.run(),
-        Some(Command::Cluster(command)) => command.run(),
+        Some(Command::Cluster(command)) => command.run(program),
         Some(Command::Console(command)) => command.run(),
         Some(Command::Broker(command)) => command.run(),
         Some(Command::Quorum(command)) => command.run(),
@@ -182,12 +184,12 @@ pub fn run(arguments: Cli) -> Result<ExitCode, CliError> {
         Some(Command::Acl(command)) => command.run(),
         Some(Command::Verify(command)) => command.run(),
         Some(Command::Log(command)) => command.run(),
-        Some(Command::Sim(command)) => command.run(),
+        Some(Command::Sim(command)) => command.run(program),
         Some(Command::Doctor(command)) => command.run(),
-        Some(Command::Test(command)) => command.run(),
+        Some(Command::Test(command)) => command.run(program),
         Some(Command::Profile(command)) => command.run(),
         Some(Command::InstallTools(command)) => command.run(),
-        Some(Command::Completion(command)) => command.run(),
-        Some(Command::Man(command)) => command.run(),
+        Some(Command::Completion(command)) => command.run(program),
+        Some(Command::Man(command)) => command.run(program),
     }
 }

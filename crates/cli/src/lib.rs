@@ -1,5 +1,5 @@
-//! The entry point of the `gregor` binary. Each command is one file in `commands/`. When invoked by the name of one of
-//! Kafka's scripts, the binary runs the matching tool in `kafka_tools/` instead.
+//! The command line of `gregor`, without the simulator. Each command is one file in `commands/`. When invoked by the name
+//! of one of Kafka's scripts, the program runs the matching tool in `kafka_tools/` instead.
 
 mod acls;
 mod allocator;
@@ -10,56 +10,64 @@ mod config_providers;
 mod deliveries;
 mod environment;
 mod health;
+pub mod help;
 mod http;
 mod kafka_tools;
 mod logging;
 mod node_process;
-mod output;
+pub mod output;
 mod processes;
 mod properties;
 mod session;
-#[cfg(any(test, not(feature = "simulation")))]
-#[cfg_attr(feature = "simulation", expect(dead_code, reason = "a build with the simulator only tests this module"))]
 mod simulator;
 mod transaction_hints;
 
-use clap::Parser;
+pub use commands::{ADMIN_TIMEOUT, BootstrapArgs, TestArgs};
+pub use session::{Dependency, Session};
+pub use simulator::SimulatorCommands;
+
+use output::CliError;
 use std::process::ExitCode;
 
-/// The environment variable in which a deployed `gregor` passes its code version to `gregor-sim`.
-const CALLER_VERSION_VARIABLE: &str = "GREGOR_CALLER_CODE_VERSION";
+/// What differs between the programs `gregor` and `gregor-sim`.
+pub struct Program {
+    /// The digest of the source code.
+    pub code_version: &'static str,
+    /// The commands that need the simulator, if the program links it.
+    pub simulator: Option<&'static dyn SimulatorCommands>,
+}
 
-fn main() -> ExitCode {
+/// Runs the command that the arguments of the process name, and returns its exit code.
+pub fn main(program: &Program) -> ExitCode {
     allocator::limit_arenas();
-    let code = run();
+    output::exit_on_broken_pipe();
+    let code = run(program).unwrap_or_else(|failure| {
+        logging::announce(tracing::Level::ERROR, &failure.message);
+        ExitCode::from(failure.code)
+    });
     logging::flush();
     code
 }
 
-fn run() -> ExitCode {
-    output::exit_on_broken_pipe();
-    #[cfg(feature = "simulation")]
-    {
-        // Otherwise a server would run with an injected bug, and a replay token would not name it. Only the single runs
-        // that `sim selftest --auto` starts may have one.
-        use sim::mutants::auto::VARIABLE;
-        if std::env::var_os(VARIABLE).is_some() && !std::env::args_os().skip(1).take(2).eq(["sim", "one"]) {
-            eprintln!("error: {VARIABLE} is only for unit tests: unset it, and use `gregor sim sweep --mutant ID`");
-            return ExitCode::from(2);
-        }
-    }
+fn run(program: &Program) -> Result<ExitCode, CliError> {
+    check_no_mutant()?;
+    program.check_caller_version()?;
     let mut args = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();
-    if let Some(code) = kafka_tools::run(&name, args) {
-        return code;
+    match kafka_tools::run(&name, args) {
+        Some(code) => Ok(code),
+        None => commands::run(program),
     }
-    let arguments = commands::Cli::parse();
-    arguments.init_logging();
-    match commands::run(arguments) {
-        Ok(code) => code,
-        Err(failure) => {
-            logging::announce(tracing::Level::ERROR, &failure.message);
-            ExitCode::from(failure.code)
-        }
+}
+
+/// Otherwise a server would run with an injected bug, and a replay token would not name it. Only the single runs that
+/// `sim selftest --auto` starts may have one.
+fn check_no_mutant() -> Result<(), CliError> {
+    let is_single_run = || std::env::args_os().skip(1).take(2).eq(["sim", "one"]);
+    match runtime::MUTANT_VARIABLE {
+        Some(variable) if std::env::var_os(variable).is_some() && !is_single_run() => Err(CliError::usage(format!(
+            "{variable} is only for unit tests: unset it, and use `gregor sim sweep --mutant ID`"
+        ))),
+        _ => Ok(()),
     }
 }

@@ -1,52 +1,130 @@
-//! Delegation to `gregor-sim`. The deployed `gregor` is built without the simulator, so it runs `gregor sim` and
-//! `gregor cluster run` in that program, which is the same source built with the simulator.
+//! The commands that need the simulator. The program `gregor` does not link it, and runs them in `gregor-sim`, which is
+//! the same command line with the [`SimulatorCommands`].
 
-use crate::{logging, output::CliError};
+use crate::{Program, TestArgs, logging, output::CliError};
+use clap::{Arg, ArgMatches, builder::ValueParser};
+use futures_util::future::LocalBoxFuture;
 use std::{
     ffi::OsStr,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, ExitCode},
 };
 
 const PROGRAM: &str = "gregor-sim";
+/// The environment variable in which `gregor` passes its code version to `gregor-sim`.
+pub const CALLER_VERSION_VARIABLE: &str = "GREGOR_CALLER_CODE_VERSION";
+const REMEDY: &str = "run `make build` or `make install`, which build both programs";
 
-/// Accepts any arguments, `--help` included, which `gregor-sim` then parses.
-#[derive(clap::Args)]
-#[command(disable_help_flag = true)]
-pub struct DelegatedArgs {
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
-    _arguments: Vec<std::ffi::OsString>,
+/// The commands that only `gregor-sim` has.
+pub trait SimulatorCommands {
+    /// Adds its subcommands to `gregor sim`.
+    fn define_sim(&self, command: clap::Command) -> clap::Command;
+    /// Runs `gregor sim`.
+    fn sim(&self, matches: &ArgMatches) -> Result<ExitCode, CliError>;
+    /// Adds its arguments to `gregor cluster run`.
+    fn define_cluster_run(&self, command: clap::Command) -> clap::Command;
+    /// Runs `gregor cluster run`.
+    fn cluster_run(&self, matches: ArgMatches) -> LocalBoxFuture<'_, Result<ExitCode, CliError>>;
+    /// Runs `gregor test --scenario SOURCE`.
+    fn test_with_scenario(&self, test: &TestArgs, source: &str) -> Result<ExitCode, CliError>;
 }
 
-/// Replaces this process with `gregor-sim` and the same arguments. Returns only if that program is missing or cannot
-/// be executed.
-pub fn exec() -> CliError {
-    let this = match std::env::current_exe() {
-        Ok(this) => this,
-        Err(error) => return error.into(),
-    };
-    // A copy of this build, or a link to one, under the simulator's name would delegate again without end.
-    if std::env::var_os(crate::CALLER_VERSION_VARIABLE).is_some() {
-        return CliError::usage(format!(
-            "{} was started as {PROGRAM}, but has no simulator: replace it with the result of `make simulator`",
-            this.display()
-        ));
+/// The arguments of a command that [`Program::define_simulator_commands`] defines.
+pub struct DelegatedArgs(pub ArgMatches);
+
+impl clap::FromArgMatches for DelegatedArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(matches.clone()))
     }
-    let Some(program) = find(&this, &std::env::var_os("PATH").unwrap_or_default()) else {
-        return CliError::usage(format!(
-            "this command needs {PROGRAM}, which is neither beside {} nor on PATH: install it there (`make simulator` \
-             builds it)",
-            this.display()
-        ));
-    };
-    logging::flush();
-    let error = Command::new(&program)
-        .arg0("gregor")
-        .env(crate::CALLER_VERSION_VARIABLE, code_version::CODE_VERSION)
-        .args(std::env::args_os().skip(1))
-        .exec();
-    CliError::new(format!("cannot run {}: {error}", program.display()))
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.clone_from(matches);
+        Ok(())
+    }
+}
+
+impl clap::Args for DelegatedArgs {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
+    }
+}
+
+impl Program {
+    /// Completes `sim` and `cluster run`. Without the simulator they accept any arguments, `--help` included, which
+    /// `gregor-sim` then parses.
+    pub(crate) fn define_simulator_commands(&self, gregor: clap::Command) -> clap::Command {
+        let define = |command: clap::Command, with: fn(&dyn SimulatorCommands, clap::Command) -> clap::Command| {
+            let Some(simulator) = self.simulator else {
+                let any = Arg::new("arguments").num_args(0..).value_parser(ValueParser::os_string()).hide(true);
+                return command.disable_help_flag(true).arg(any.trailing_var_arg(true).allow_hyphen_values(true));
+            };
+            with(simulator, command)
+        };
+        gregor.mut_subcommand("sim", |sim| define(sim, |simulator, sim| simulator.define_sim(sim))).mut_subcommand(
+            "cluster",
+            |cluster| {
+                cluster.mut_subcommand("run", |run| define(run, |simulator, run| simulator.define_cluster_run(run)))
+            },
+        )
+    }
+
+    /// Returns the simulator's commands. A program without them replaces its process with `gregor-sim` instead.
+    ///
+    /// # Errors
+    /// `gregor-sim` is missing, or cannot be executed.
+    pub(crate) fn require_simulator(&self) -> Result<&'static dyn SimulatorCommands, CliError> {
+        self.prefer_simulator()?;
+        let Some(simulator) = self.simulator else {
+            let this = std::env::current_exe()?;
+            return Err(CliError::usage(format!(
+                "this command needs {PROGRAM}, which is neither beside {} nor on PATH: {REMEDY}",
+                this.display()
+            )));
+        };
+        Ok(simulator)
+    }
+
+    /// Replaces this process with `gregor-sim` and the same arguments, unless it has the simulator or there is no such
+    /// program.
+    ///
+    /// # Errors
+    /// `gregor-sim` cannot be executed.
+    pub(crate) fn prefer_simulator(&self) -> Result<(), CliError> {
+        if self.simulator.is_some() {
+            return Ok(());
+        }
+        let this = std::env::current_exe()?;
+        // A copy of this build, or a link to one, under the simulator's name would delegate again without end.
+        if std::env::var_os(CALLER_VERSION_VARIABLE).is_some() {
+            let this = this.display();
+            return Err(CliError::usage(format!("{this} was started as {PROGRAM}, but has no simulator: {REMEDY}")));
+        }
+        let Some(program) = find(&this, &std::env::var_os("PATH").unwrap_or_default()) else { return Ok(()) };
+        logging::flush();
+        let error = Command::new(&program)
+            .arg0("gregor")
+            .env(CALLER_VERSION_VARIABLE, self.code_version)
+            .args(std::env::args_os().skip(1))
+            .exec();
+        Err(CliError::new(format!("cannot run {}: {error}", program.display())))
+    }
+
+    /// Fails if a `gregor` from other source has started this program as its `gregor-sim`. The results would show
+    /// nothing about that `gregor`.
+    pub(crate) fn check_caller_version(&self) -> Result<(), CliError> {
+        match std::env::var(CALLER_VERSION_VARIABLE) {
+            Ok(caller) if self.simulator.is_some() && caller != self.code_version => Err(CliError::usage(format!(
+                "gregor has code version {caller}, but {PROGRAM} has {}: {REMEDY}, or run {PROGRAM} directly",
+                self.code_version
+            ))),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Looks beside the program `this` first, where the version is most likely the same, and then on `search_path`. Skips

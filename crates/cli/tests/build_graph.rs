@@ -19,19 +19,37 @@ fn has(packages: &BTreeSet<String>, name: &str) -> bool {
 }
 
 #[test]
-fn only_feature_simulation_links_simulator() {
-    let production = packages("--edges=no-dev");
-    let development = packages("--edges=no-dev --features=simulation");
-    for name in ["madsim", "gregor-sim"] {
+fn production_build_has_no_simulation() {
+    let (production, development) = (packages("--edges=no-dev"), packages("--workspace --edges=no-dev"));
+    for name in ["madsim", "gregor-sim", "gregor-service"] {
         assert!(!has(&production, name) && has(&development, name), "{name}");
     }
+    let has_feature = |line: &&String| line.rsplit(' ').next().is_some_and(|features| features.contains("simulation"));
+    assert_eq!(production.iter().find(has_feature), None);
+}
+
+/// Otherwise `cargo test -p CRATE -p gregor-simulator --lib` would compile the dependencies again.
+#[test]
+fn simulator_enables_every_feature_of_workspace() {
+    let (workspace, simulator) =
+        (packages("--workspace --edges=no-dev"), packages("--package=gregor-simulator --edges=no-dev"));
+    let others: Vec<_> = workspace.difference(&simulator).filter(|line| !line.is_empty()).collect();
+    assert!(matches!(others[..], [only] if only.starts_with("gregor ")), "{others:?}");
+}
+
+/// Its users are recompiled after each edit of a scenario or of any source file.
+#[test]
+fn only_programs_depend_on_code_version() {
+    let users = packages("--workspace --edges=no-dev --invert=gregor-code-version");
+    let names: BTreeSet<&str> = users.iter().filter_map(|line| line.split_whitespace().next()).collect();
+    assert_eq!(names, BTreeSet::from(["gregor", "gregor-code-version", "gregor-simulator"]));
 }
 
 /// A dev-dependency that enables a feature of a shared crate would make `make test` compile everything above it again.
 #[test]
 fn tests_reuse_development_build() {
-    let build = packages("--workspace --features=simulation --edges=no-dev");
-    let tests = packages("--workspace --features=simulation");
+    let build = packages("--workspace --edges=no-dev");
+    let tests = packages("--workspace");
     let rebuilt: Vec<_> = build.difference(&tests).collect();
     assert!(rebuilt.is_empty(), "tests enable more features of {rebuilt:?}: enable them in Cargo.toml too");
 }

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The workspace crates that each crate may depend on. `cli` may depend on all of them.
+/// The workspace crates that each crate may depend on.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("code-version", &[]),
     ("bench", &[]),
@@ -59,7 +59,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "history",
             "scenario",
             "node",
-            "code-version",
             "timeline",
             "security",
             "protocol",
@@ -74,6 +73,30 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "instrumentation",
         ],
     ),
+    (
+        "cli",
+        &[
+            "protocol",
+            "metadata",
+            "storage",
+            "transactions",
+            "client",
+            "administration",
+            "console",
+            "history",
+            "requests",
+            "controller",
+            "broker",
+            "node",
+            "scenario",
+            "supervisor",
+            "runtime",
+            "security",
+        ],
+    ),
+    ("sim-cli", &["protocol", "metadata", "client", "history", "supervisor", "sim", "service", "cli", "runtime"]),
+    ("gregor", &["cli"]),
+    ("simulator", &["sim", "sim-cli"]),
 ];
 
 /// External crates, and the workspace crates that may depend on each.
@@ -85,7 +108,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("openraft-rt", &["runtime"]),
     ("openraft-rt-tokio", &["runtime"]),
     ("kafka-protocol", &["protocol"]),
-    ("clap", &["cli", "bench"]),
+    ("clap", &["cli", "sim-cli", "bench"]),
     ("aws-lc-rs", &["security"]),
     ("rustls", &["runtime", "security"]),
 ];
@@ -120,7 +143,8 @@ const BROKER_LAYERS: &[(&str, u32)] = &[
 
 /// The layers of `sim`, with the same rule.
 const SIM_LAYERS: &[(&str, u32)] = &[
-    ("lib", 14),
+    ("lib", 15),
+    ("batch", 14),
     ("report", 13),
     ("search", 12),
     ("scale", 11),
@@ -135,6 +159,7 @@ const SIM_LAYERS: &[(&str, u32)] = &[
     ("ledger", 3),
     ("operations", 2),
     ("event", 1),
+    ("built_in", 0),
     ("external", 0),
     ("access", 0),
 ];
@@ -180,7 +205,7 @@ fn directory(name: &str) -> String {
 }
 
 fn crates() -> Vec<&'static str> {
-    ALLOWED_DEPENDENCIES.iter().map(|(name, _)| *name).chain(["cli"]).collect()
+    ALLOWED_DEPENDENCIES.iter().map(|(name, _)| *name).collect()
 }
 
 /// Returns the text of every Rust file in the crates' `src` directories, keyed by its path from the workspace root.

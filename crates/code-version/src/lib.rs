@@ -1,27 +1,50 @@
-//! Computes the code version.
+//! What the build scripts of the two programs read from the source tree: the code version, and the built-in scenarios.
+//!
+//! Both depend on whole directories. Only the packages that link a program may use them, so that an edited scenario,
+//! snapshot or test file recompiles no library.
 
 #![allow(clippy::disallowed_methods, reason = "a build script runs on the build host")]
 
-use std::{env, error::Error, fs, hash::Hasher};
+use std::{error::Error, fs, hash::Hasher, path::Path};
 
 /// The files and directories that can change a simulated run, from the root of the workspace.
 const INPUTS: &[&str] =
     &["Cargo.lock", "*/src", "crates/*/src", "crates/*/build.rs", "crates/protocol/messages", "scenarios", "vendor"];
 
 /// The crates that only run on a real host.
-const NEVER_SIMULATED: &[&str] = &["crates/administration", "crates/cli", "crates/console", "crates/supervisor"];
+const NEVER_SIMULATED: &[&str] = &[
+    "crates/administration",
+    "crates/cli",
+    "crates/console",
+    "crates/gregor",
+    "crates/sim-cli",
+    "crates/simulator",
+    "crates/supervisor",
+];
 
 /// Other files in those directories are snapshots, or left by an editor.
 const EXTENSIONS: &[&str] = &["json", "lock", "rs", "toml"];
 
-fn main() -> Result<(), Box<dyn Error>> {
-    env::set_current_dir("../..")?;
+/// The root of the workspace, from the directory in which Cargo runs the build script of a package in `crates/`.
+const ROOT: &str = "../..";
+
+/// Sets `GREGOR_CODE_VERSION` for the package whose build script calls this.
+///
+/// The version is eight hexadecimal digits: a digest of every file that can change a simulated run. A replay token
+/// carries it, and `gregor-sim` compares its own with that of the `gregor` that has started it.
+///
+/// # Errors
+/// A source file cannot be read.
+pub fn emit() -> Result<(), Box<dyn Error>> {
     let mut digest = fnv::FnvHasher::default();
     for pattern in INPUTS {
-        let inputs = glob::glob(pattern)?.collect::<Result<Vec<_>, _>>()?;
+        let inputs = glob::glob(&format!("{ROOT}/{pattern}"))?.collect::<Result<Vec<_>, _>>()?;
         assert!(!inputs.is_empty(), "{pattern} matches nothing");
-        for input in inputs.into_iter().filter(|input| !NEVER_SIMULATED.iter().any(|it| input.starts_with(it))) {
-            println!("cargo:rerun-if-changed=../../{}", input.display());
+        for input in inputs
+            .into_iter()
+            .filter(|input| !NEVER_SIMULATED.iter().any(|it| input.starts_with(Path::new(ROOT).join(it))))
+        {
+            println!("cargo:rerun-if-changed={}", input.display());
             for file in glob::glob(&format!("{}/**/[!.]*", input.display()))?.chain([Ok(input)]) {
                 let file = file?;
                 if file.extension().is_some_and(|found| EXTENSIONS.iter().any(|extension| found == *extension)) {
@@ -33,4 +56,19 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("cargo:rustc-env=GREGOR_CODE_VERSION={:08x}", digest.finish() >> 32);
     Ok(())
+}
+
+/// Returns the name and the text of each scenario below `folder`, in the order of their paths. The name is the path from
+/// `folder`, without `.toml`.
+///
+/// # Errors
+/// A file cannot be read.
+pub fn scenarios(folder: &str) -> Result<Vec<(String, String)>, Box<dyn Error>> {
+    let mut all = Vec::new();
+    for path in glob::glob(&format!("{folder}/**/[!.]*.toml"))? {
+        let path = path?;
+        all.push((path.strip_prefix(folder)?.with_extension("").display().to_string(), fs::read_to_string(&path)?));
+    }
+    assert!(!all.is_empty(), "{folder} has no scenario");
+    Ok(all)
 }

@@ -1,5 +1,5 @@
 //! Integration tests with real processes and sockets: leader failover under load, malformed requests, Kafka's tools and
-//! metrics.
+//! metrics. They mostly wait. Some need `gregor-sim` beside `gregor`, which a test of the whole workspace builds.
 
 #![allow(clippy::disallowed_methods, reason = "these tests use the real runtime")]
 
@@ -15,8 +15,12 @@ use std::{
 };
 use tempfile::TempDir;
 
+#[path = "cluster/binary.rs"]
+mod binary;
 #[path = "cluster/bit_flips.rs"]
 mod bit_flips;
+#[path = "cluster/delegation.rs"]
+mod delegation;
 #[path = "cluster/diagnostics.rs"]
 mod diagnostics;
 #[allow(dead_code, reason = "shared with the fuzzer in fuzz/")]
@@ -40,7 +44,6 @@ mod hung_disk;
 mod mutation;
 #[path = "cluster/process.rs"]
 mod process;
-#[cfg(feature = "simulation")]
 #[path = "cluster/scenarios.rs"]
 mod scenarios;
 #[path = "cluster/security.rs"]

@@ -1,36 +1,18 @@
 //! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
 
-#[path = "services/arguments.rs"]
-pub mod arguments;
-#[path = "services/shrink.rs"]
-pub mod shrink;
-#[path = "services/sweep.rs"]
-pub mod sweep;
-#[path = "services/sweep_report.rs"]
-mod sweep_report;
-
-use super::folder;
-use crate::output::CliError;
-use runtime::{
-    disk::Disk,
-    task::{self, block_on_real},
-};
-use service::Recording;
+use crate::Recording;
+use runtime::{disk::Disk, task::block_on_real};
+use scenario::{Scenario, Variant};
 use sim::{
+    batch::{BatchError, folder},
     external::{ServiceSummary, UNUSABLE},
     run::{FailureKind, RunFailure, RunOptions, RunOutcome},
-    scenario::{Scenario, Variant},
     search::{
         driver::{self, JobResult, ProcessOptions},
         token::SimJob,
     },
 };
-use std::{
-    cell::Cell,
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{cell::Cell, collections::BTreeSet, path::Path};
 use tempfile::TempDir;
 
 /// Returns whether a scenario has a service and faults, but does not say which outputs to expect.
@@ -47,7 +29,7 @@ pub fn without_faults(scenario: &Scenario) -> Scenario {
 
 /// Makes a scenario expect the outputs of a run without faults, unless it states its own.
 pub fn expect_outputs_of(scenario: &mut Scenario, measured: &RunOutcome) {
-    let expected = measured.service.as_ref().map(|summary| service::expected_outputs(scenario, &summary.counts));
+    let expected = measured.service.as_ref().map(|summary| crate::expected_outputs(scenario, &summary.counts));
     if let Some(service) = scenario.service_mut().filter(|service| service.expected.is_none()) {
         service.expected = expected;
     }
@@ -64,7 +46,7 @@ pub fn blame_baseline(outcome: &mut RunOutcome) {
 fn describe_filtering(scenario: &Scenario, summary: &ServiceSummary) -> Option<String> {
     let with_output: BTreeSet<&String> = summary.counts.values().flat_map(|counts| counts.keys()).collect();
     let filtered = scenario.input_count().saturating_sub(with_output.len());
-    let applies = filtered > 0 && !with_output.is_empty() && !with_output.iter().any(|id| service::is_made_up(id));
+    let applies = filtered > 0 && !with_output.is_empty() && !with_output.iter().any(|id| crate::is_made_up(id));
     applies.then(|| format!("even without faults, {filtered} of the inputs have no output, and count as filtered"))
 }
 
@@ -80,10 +62,10 @@ pub fn run_here(
     mut variant: Variant,
     folder: Option<&Path>,
     records: bool,
-) -> Result<RunOutcome, CliError> {
+) -> Result<RunOutcome, BatchError> {
     let (scenario, mut warnings) = (&mut variant.scenario, Vec::new());
     if needs_baseline(scenario) {
-        let (mut measured, _) = block_on_real(service::run_live(&without_faults(scenario), job.seed))?;
+        let (mut measured, _) = block_on_real(crate::run_live(&without_faults(scenario), job.seed))?;
         if measured.failure.is_some() {
             blame_baseline(&mut measured);
             return Ok(measured);
@@ -91,7 +73,7 @@ pub fn run_here(
         expect_outputs_of(scenario, &measured);
         warnings.extend(measured.service.and_then(|summary| describe_filtering(scenario, &summary)));
     }
-    let (mut outcome, recording) = block_on_real(service::run_live(scenario, job.seed))?;
+    let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed))?;
     let omitted: BTreeSet<_> = outcome.omitted_steps.iter().map(|step| step.split(" (").next()).collect();
     let is_inconclusive = outcome.failure.is_none() && (1..=omitted.len()).contains(&scenario.timeline.len());
     let summary = outcome.service.get_or_insert_default();
@@ -101,7 +83,7 @@ pub fn run_here(
         return Ok(outcome);
     }
     let options = RunOptions { record: folder.is_some(), ..RunOptions::default() };
-    let replayed = service::replay(scenario, job.seed, recording.clone(), options);
+    let replayed = crate::replay(scenario, job.seed, recording.clone(), options);
     outcome.recorded = replayed.recorded;
     let write = |path| {
         write_recording(path, &recording)?;
@@ -113,13 +95,13 @@ pub fn run_here(
     match written {
         Ok(folder) => summary.folder = folder,
         // The result matters more than its directory.
-        Err(error) => summary.warnings.push(error.message),
+        Err(error) => summary.warnings.push(error.to_string()),
     }
     Ok(outcome)
 }
 
 /// Adds a recording, and what each instance has printed, to a run directory.
-pub fn write_recording(path: &Path, recording: &Recording) -> Result<(), CliError> {
+pub fn write_recording(path: &Path, recording: &Recording) -> Result<(), BatchError> {
     block_on_real(async {
         for (instance, output) in (1..).zip(&recording.output) {
             folder::write(&path.join(format!("{}{instance}.log", folder::SERVICE_LOG)), output.as_bytes()).await?;
@@ -129,47 +111,67 @@ pub fn write_recording(path: &Path, recording: &Recording) -> Result<(), CliErro
 }
 
 /// Reads the recording of the run that `run` names.
-pub fn read_recording(run: &str) -> Result<Recording, CliError> {
+pub fn read_recording(run: &str) -> Result<Recording, BatchError> {
     if !folder::is_run(Path::new(run)) {
         let message = format!("only a run directory has the recording of a service: write `gregor sim run {run}`");
-        return Err(CliError::usage(message));
+        return Err(BatchError::Usage(message));
     }
     let bytes = Disk::real_unchecked(Path::new(run)).read(folder::RECORDING).ok();
     let missing =
-        || CliError::usage(format!("{run}/{} is missing, damaged or from another version", folder::RECORDING));
+        || BatchError::Usage(format!("{run}/{} is missing, damaged or from another version", folder::RECORDING));
     bytes.and_then(|bytes| Recording::from_bytes(&bytes)).ok_or_else(missing)
 }
 
-/// Runs the watchdog of a run. It survives `pkill gregor`, because that is when it is needed.
-pub fn watch(directory: PathBuf) -> Result<ExitCode, CliError> {
-    block_on_real(async {
-        let _ignored = task::TerminationSignals::install()?;
-        task::blocking(move || service::run_watchdog(&directory)).await??;
-        Ok(ExitCode::SUCCESS)
-    })
-}
-
 /// Runs a job with a service in a child process. Dropping the future ends the run and all its processes.
-pub async fn run_in_child(job: SimJob, folder: Option<&Path>, records: bool) -> Result<JobResult, CliError> {
+async fn run_in_child(job: SimJob, folder: Option<&Path>, records: bool) -> Result<JobResult, BatchError> {
     let outcome = driver::rerun(&job, ProcessOptions { folder, records, ..ProcessOptions::default() }).await?;
     let replay_hash = outcome.service.as_ref().and_then(|summary| summary.replay_hash.clone());
     Ok(JobResult { job, other_hash: replay_hash.filter(|hash| *hash != outcome.hash), outcome })
 }
 
+/// Runs one job at a time, because a service may have a fixed port or a database. The first run of each job that
+/// fails gets a directory in `out`. An earlier one is kept, because nothing may repeat its recording.
+pub async fn run_in_turn(
+    jobs: Vec<SimJob>,
+    out: &Path,
+    twice: bool,
+    on_result: &mut dyn FnMut(&JobResult),
+) -> Result<Vec<JobResult>, BatchError> {
+    let mut all: Vec<JobResult> = Vec::new();
+    for job in jobs {
+        let earlier = || all.iter().filter(|done| done.job.source == job.source);
+        if earlier().any(|done| is_unusable(&done.outcome)) {
+            continue;
+        }
+        let has_folder = earlier().any(|done| done.job == job && done.has_failed());
+        let path = (!has_folder).then(|| folder::free_path(out, &job, |_| false));
+        let done = run_in_child(job, path.as_deref(), twice).await?;
+        on_result(&done);
+        all.push(done);
+    }
+    Ok(all)
+}
+
 /// Runs scenarios with a service that exist only in memory.
-struct ServiceRunner {
+pub(crate) struct ServiceRunner {
     /// The stem of their files.
-    name: String,
+    pub name: String,
     scratch: TempDir,
-    started: Cell<usize>,
+    /// The number of runs so far.
+    pub started: Cell<usize>,
 }
 
 impl ServiceRunner {
-    fn new(name: &str) -> Result<Self, CliError> {
+    pub fn new(name: &str) -> Result<Self, BatchError> {
         Ok(Self { name: name.to_owned(), scratch: TempDir::with_prefix("gregor-scenarios-")?, started: Cell::new(0) })
     }
 
-    async fn run(&self, scenario: &Scenario, folder: Option<&Path>, records: bool) -> Result<JobResult, CliError> {
+    pub async fn run(
+        &self,
+        scenario: &Scenario,
+        folder: Option<&Path>,
+        records: bool,
+    ) -> Result<JobResult, BatchError> {
         let number = self.started.replace(self.started.get() + 1);
         let path = self.scratch.path().join(format!("{number}/{}.toml", self.name));
         folder::write(&path, scenario.to_toml().as_bytes()).await?;
@@ -180,6 +182,6 @@ impl ServiceRunner {
 }
 
 /// Returns the name of a run's failure.
-fn failure_name(outcome: &RunOutcome) -> Option<&str> {
+pub(crate) fn failure_name(outcome: &RunOutcome) -> Option<&str> {
     outcome.failure.as_ref().map(|failure| failure.name.as_str())
 }

@@ -10,17 +10,23 @@
 //! [`Harness`] writes the input, runs the proxy and judges the output, and uses only `runtime`. Inside the simulator,
 //! all that it learns from the host passes the `gateway`, which records it. A [`Recording`] therefore replays the
 //! cluster, the faults and the verdict exactly, without the service.
+//!
+//! [`jobs`] runs services in child processes, for the [`sweep`] of the faults that [`search`] plans, and to [`minimize`] a
+//! failure with the candidates of [`shrink`].
 
 mod explanation;
 mod gateway;
 mod harness;
 mod host;
 mod input;
+pub mod jobs;
 mod journal;
+pub mod minimize;
 mod oracle;
 mod run;
 pub mod search;
 pub mod shrink;
+pub mod sweep;
 
 pub use gateway::Recording;
 pub use harness::Harness;

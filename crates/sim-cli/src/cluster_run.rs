@@ -16,13 +16,12 @@ mod with_service;
 
 pub use with_command::{load_for_test, play_during};
 
-use crate::{
-    commands::sim::{results, services},
-    output::{CliError, OutputFormat, print_json},
-};
+use crate::commands::results;
+use cli::output::{CliError, OutputFormat, print_json};
 use judgement::HistoryRecorder;
 use nodes::Nodes;
 use runtime::{task, time};
+use service::jobs;
 use sim::{
     loading,
     run::{FailureKind, RunOutcome},
@@ -39,7 +38,7 @@ use supervisor::{ClusterPlan, KafkaInstallation, PortChoice, SecurityFlags, Temp
 /// How often a state that a run waits for is checked.
 const TICK: Duration = Duration::from_millis(20);
 
-/// The arguments of `gregor cluster run`.
+// Not a doc comment, which clap would show as the description of the command.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor cluster run isr/leader-power-loss\n  gregor cluster run my.toml\n  gregor \
@@ -107,7 +106,7 @@ impl ClusterRunArgs {
             OutputFormat::Json => self.print_document(&results)?,
         }
         let has_passed = results.iter().all(|(_, outcome)| outcome.failure.is_none());
-        let failure = if results.iter().any(|(_, outcome)| services::is_unusable(outcome)) { 2 } else { 1 };
+        let failure = if results.iter().any(|(_, outcome)| jobs::is_unusable(outcome)) { 2 } else { 1 };
         Ok(ExitCode::from(if has_passed { 0 } else { failure }))
     }
 
@@ -121,13 +120,13 @@ impl ClusterRunArgs {
         if scenario.service().is_some() && kafka.is_none() {
             scenario = service::with_short_waits(&scenario);
         }
-        if services::needs_baseline(&scenario) {
-            let mut measured = self.run_variant(services::without_faults(&scenario), kafka.clone(), history).await?;
+        if jobs::needs_baseline(&scenario) {
+            let mut measured = self.run_variant(jobs::without_faults(&scenario), kafka.clone(), history).await?;
             if measured.failure.is_some() {
-                services::blame_baseline(&mut measured);
+                jobs::blame_baseline(&mut measured);
                 return Ok(measured);
             }
-            services::expect_outputs_of(&mut scenario, &measured);
+            jobs::expect_outputs_of(&mut scenario, &measured);
         }
         self.run_variant(scenario, kafka, history).await
     }

@@ -1,58 +1,35 @@
-//! The subcommands of `gregor sim`, compiled only in builds that include the simulator.
+//! The subcommands of `gregor sim`. Each has one variant in [`SimCommand`] and one match arm in its `run`.
 
-use crate::output::{self, CliError, OutputFormat};
 use clap::Subcommand;
+use cli::output::{self, CliError, OutputFormat};
 use runtime::simulation::canaries;
 use sim::{
-    invariants, mutants,
+    batch::{BatchError, bench::cpu_seconds, folder},
+    built_in, invariants, mutants,
     run::RunOptions,
     scenario::{fault, schema},
-    search::{
-        driver,
-        token::{SCENARIOS, SimJob},
-    },
+    search::{driver, token::SimJob},
 };
 use std::{path::PathBuf, process::ExitCode};
 
-#[path = "auto_mutants.rs"]
 mod auto_mutants;
-#[path = "batch.rs"]
 mod batch;
-#[path = "batch_report.rs"]
 mod batch_report;
-#[path = "bench.rs"]
 mod bench;
-#[path = "check.rs"]
 mod check;
-#[path = "folder.rs"]
-mod folder;
-#[path = "guided.rs"]
-mod guided;
-#[path = "init.rs"]
 mod init;
-#[path = "junit.rs"]
 mod junit;
-#[path = "pin.rs"]
+mod output_file;
 mod pin;
-#[path = "repin.rs"]
 mod repin;
-#[path = "replay.rs"]
 mod replay;
-#[path = "results.rs"]
 pub mod results;
-#[path = "runner.rs"]
 mod runner;
-#[path = "scale.rs"]
 mod scale;
-#[path = "selection.rs"]
-mod selection;
-#[path = "selftest.rs"]
 mod selftest;
-#[path = "services.rs"]
-pub mod services;
-#[path = "shrink.rs"]
+mod services;
+mod show;
 mod shrink;
-#[path = "sweep.rs"]
 mod sweep;
 
 const EXIT_NOT_DETERMINISTIC: u8 = 3;
@@ -62,7 +39,15 @@ const EXIT_COVERAGE_MISSED: u8 = 6;
 /// The exit code when a run's process died or reached its time limit.
 const EXIT_INTERNAL_ERROR: u8 = 8;
 
-/// The subcommands of `gregor sim`.
+/// The headings of `--help`, each with the first variant of [`SimCommand`] that it covers.
+pub const HEADINGS: [(&str, &str); 4] = [
+    ("Run scenarios", "check"),
+    ("Investigate a run", "replay"),
+    ("Look up", "list"),
+    ("For gregor's maintainers", "selftest"),
+];
+
+// Not a doc comment, which clap would show as the description of `gregor sim`.
 #[derive(Subcommand)]
 pub enum SimCommand {
     /// Show what each standard failure costs with your configuration; needs no scenario
@@ -76,13 +61,11 @@ pub enum SimCommand {
     /// Repeat one run, and print its event log and its outcomes
     Replay(replay::ReplayArgs),
     /// Print the event log and the outcomes in a run directory, optionally for one node or partition
-    Show(folder::ShowArgs),
+    Show(show::ShowArgs),
     /// Minimize a failing scenario: use fewer and milder faults, fewer clients and fewer nodes
     Shrink(shrink::ShrinkArgs),
     /// Save a run as a scenario file with its seed, so that CI repeats it
     Pin(pin::PinArgs),
-    /// Find new seeds for the scenarios that no longer catch their pinned mutants, and update their files
-    Repin(repin::RepinArgs),
     /// List the built-in scenarios, faults, invariants, canaries and mutants
     List {
         /// Output format
@@ -94,6 +77,8 @@ pub enum SimCommand {
     /// Test the simulator itself: check that it catches every mutant (injected bug) and canary (injected
     /// nondeterminism)
     Selftest(selftest::SelftestArgs),
+    /// Find new seeds for the scenarios that no longer catch their pinned mutants, and update their files
+    Repin(repin::RepinArgs),
     /// Measure the simulator's speed in virtual seconds per CPU second, idle and under load
     Bench {
         /// Output format
@@ -171,6 +156,14 @@ impl SimCommand {
     }
 }
 
+/// Gives an error of the simulator its exit code.
+fn cli_error(error: BatchError) -> CliError {
+    match error {
+        BatchError::Usage(message) => CliError::usage(message),
+        BatchError::Failed(message) => CliError::new(message),
+    }
+}
+
 fn parallel(jobs: Option<usize>) -> usize {
     jobs.unwrap_or_else(runtime::task::parallelism).max(1)
 }
@@ -186,16 +179,16 @@ impl SingleRunArgs {
         let options = RunOptions { keep, record, canary: self.canary, ..RunOptions::default() };
         let variant = driver::variant(&job).map_err(CliError::usage)?;
         let mut outcome = if variant.scenario.service().is_some() {
-            services::run_here(&job, variant, self.folder.as_deref(), self.record)?
+            service::jobs::run_here(&job, variant, self.folder.as_deref(), self.record).map_err(cli_error)?
         } else {
             let outcome = driver::run_in_process(&job, &variant.scenario, options);
             if let Some(path) = &self.folder {
-                folder::record(path, &folder::portable_source(&job), (&job, &variant), &outcome)?;
+                folder::record(path, &folder::portable_source(&job), (&job, &variant), &outcome).map_err(cli_error)?;
             }
             outcome
         };
         outcome.cpu_seconds = cpu_seconds();
-        runtime::task::block_on_real(folder::write(&self.report, &serde_json::to_vec(&outcome)?))?;
+        runtime::task::block_on_real(folder::write(&self.report, &serde_json::to_vec(&outcome)?)).map_err(cli_error)?;
         // Exit directly, so that a stuck thread or leaked tasks of the run end with the process.
         std::process::exit(0)
     }
@@ -214,7 +207,7 @@ fn list(format: OutputFormat) -> Result<ExitCode, CliError> {
     let mut rows = Vec::new();
     let mut add =
         |kind: &str, name: &str, about: &str| rows.push(vec![kind.to_string(), name.to_string(), about.to_string()]);
-    for (name, _) in SCENARIOS {
+    for (name, _) in built_in::scenarios() {
         add("scenario", name, &driver::load(name).map_err(CliError::new)?.variants[0].scenario.title);
     }
     fault::ALL.iter().for_each(|spec| add("fault", spec.name, &spec.summary()));
@@ -223,9 +216,4 @@ fn list(format: OutputFormat) -> Result<ExitCode, CliError> {
     mutants::all().for_each(|mutant| add("mutant", mutant.name, mutant.about));
     output::print_rows(format, &["KIND", "NAME", "DESCRIPTION"], &rows)?;
     Ok(ExitCode::SUCCESS)
-}
-
-pub(super) fn cpu_seconds() -> f64 {
-    let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    used.tv_sec as f64 + used.tv_nsec as f64 / 1e9
 }

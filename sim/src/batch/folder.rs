@@ -1,12 +1,10 @@
-//! Run directories and other output files.
+//! Run directories.
 //!
 //! A run directory has a run's summary, its event log as text and as an HTML report, and its scenario. The scenario
 //! has no matrix and names no other file, so the directory replays wherever it is moved.
 
-use super::results;
-use crate::output::CliError;
-use runtime::{disk::Disk, task::block_on_real};
-use sim::{
+use super::BatchError;
+use crate::{
     loading,
     recording::RecordingEntry,
     report::{
@@ -15,15 +13,13 @@ use sim::{
         summary::{self, RunSummary},
     },
     run::RunOutcome,
-    scenario::{Scenario, Variant},
     search::token::{SWARM, ScenarioSource, SimJob},
 };
+use runtime::{disk::Disk, task::block_on_real};
+use scenario::{Scenario, Variant};
 use std::{
     collections::BTreeSet,
-    fs::{File, OpenOptions},
-    io::Write,
     path::{Component, Path, PathBuf},
-    process::ExitCode,
 };
 
 /// The default directory for the run directories of failed runs.
@@ -51,7 +47,7 @@ pub fn relative(path: &Path) -> PathBuf {
 }
 
 /// Returns a path that says nothing about this host: relative if it is below the working directory, and otherwise
-/// [`ELSEWHERE`] and its last component.
+/// `.../` and its last component.
 pub fn portable(path: &Path) -> String {
     let path = relative(path);
     let outside = path.file_name().filter(|_| path.starts_with(".."));
@@ -66,12 +62,6 @@ pub fn portable(path: &Path) -> String {
 pub fn portable_source(job: &SimJob) -> String {
     let source = ScenarioSource::parse(&job.source);
     ScenarioSource { name: &portable(Path::new(source.name)), variant: None, ..source }.to_string()
-}
-
-/// Returns text as one word for a shell.
-pub fn quoted(text: &str) -> String {
-    let is_plain = text.chars().all(|symbol| symbol.is_alphanumeric() || "-_./:+@=".contains(symbol));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
 /// Returns the start of the directory names of a scenario's runs.
@@ -109,7 +99,10 @@ pub fn unused_path(parent: &Path, name: &str, is_taken: impl Fn(&Path) -> bool) 
 /// Removes the run directories in `parent` that these jobs supersede: those of the same scenario, seed and mutant. It
 /// keeps one that the user has named or edited, and one whose scenario may be another file of the same name.
 /// Returns the other directories of the same scenarios.
-pub fn remove_superseded<'a>(parent: &Path, jobs: impl Iterator<Item = &'a SimJob>) -> Result<Vec<PathBuf>, CliError> {
+pub fn remove_superseded<'a>(
+    parent: &Path,
+    jobs: impl Iterator<Item = &'a SimJob>,
+) -> Result<Vec<PathBuf>, BatchError> {
     if !parent.is_dir() {
         return Ok(Vec::new());
     }
@@ -158,15 +151,23 @@ pub fn is_run(path: &Path) -> bool {
 }
 
 /// Reads the summary in a run directory.
-pub fn read_summary(folder: &Path) -> Result<RunSummary, CliError> {
+pub fn read_summary(folder: &Path) -> Result<RunSummary, BatchError> {
     if !is_run(folder) {
         let folder = folder.display();
-        return Err(CliError::usage(format!("{folder} is not a run directory: it has no {RUN}; see those in {RUNS}")));
+        return Err(BatchError::Usage(format!(
+            "{folder} is not a run directory: it has no {RUN}; see those in {RUNS}"
+        )));
     }
     let path = folder.join(RUN);
-    serde_json::from_str(&loading::read_text(&path).map_err(CliError::usage)?).map_err(|error| {
-        CliError::usage(format!("{} is damaged or from another version of gregor: {error}", path.display()))
+    serde_json::from_str(&loading::read_text(&path).map_err(BatchError::Usage)?).map_err(|error| {
+        BatchError::Usage(format!("{} is damaged or from another version of gregor: {error}", path.display()))
     })
+}
+
+/// Reads the recorded events in a run directory.
+pub fn read_timeline(folder: &Path) -> Result<Vec<RecordingEntry>, BatchError> {
+    let timeline = loading::read_text(&folder.join(TIMELINE)).map_err(BatchError::Usage)?;
+    Ok(timeline.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }
 
 /// Returns whether the scenario in a run directory differs from the one that ran.
@@ -175,58 +176,22 @@ pub fn is_edited(folder: &Path, summary: &RunSummary) -> bool {
 }
 
 /// Writes a file atomically, and creates its directory.
-pub async fn write(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
+pub async fn write(path: &Path, bytes: &[u8]) -> Result<(), BatchError> {
     let absolute = std::path::absolute(path)?;
     let (Some(folder), Some(name)) = (absolute.parent(), absolute.file_name()) else {
-        return Err(CliError::usage(format!("{} is not a file path", path.display())));
+        return Err(BatchError::Usage(format!("{} is not a file path", path.display())));
     };
     let disk = Disk::real(folder).map_err(|error| unwritable(path, &error))?;
     disk.write_atomically(&name.to_string_lossy(), bytes).await.map_err(|error| unwritable(path, &error))
 }
 
-fn unwritable(path: &Path, error: &std::io::Error) -> CliError {
-    CliError::usage(format!("cannot write {}: {error}", path.display()))
-}
-
-/// A file for results, which is opened before the runs so that a wrong path fails at once. It is written in place,
-/// because it may be a pipe, a device or a file that a CI system has mounted.
-pub struct OutputFile {
-    path: PathBuf,
-    file: File,
-}
-
-impl OutputFile {
-    /// Opens a file to add to its contents.
-    pub fn append(path: &Path) -> Result<Self, CliError> {
-        Self::open(path, OpenOptions::new().append(true))
-    }
-
-    /// Opens a file and discards its contents.
-    pub fn replace(path: &Path) -> Result<Self, CliError> {
-        Self::open(path, OpenOptions::new().write(true).truncate(true))
-    }
-
-    fn open(path: &Path, options: &mut OpenOptions) -> Result<Self, CliError> {
-        // An option whose value was forgotten takes the first scenario as its value.
-        if path.extension().is_some_and(|extension| extension == "toml") {
-            return Err(CliError::usage(format!(
-                "{} is a scenario: name another file for the results",
-                path.display()
-            )));
-        }
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists());
-        let file = folder.map(Disk::real).transpose().and_then(|_| options.create(true).open(path));
-        Ok(Self { path: path.to_owned(), file: file.map_err(|error| unwritable(path, &error))? })
-    }
-
-    /// Writes the text.
-    pub fn write(mut self, text: &str) -> Result<(), CliError> {
-        self.file.write_all(text.as_bytes()).map_err(|error| unwritable(&self.path, &error))
-    }
+/// Returns the error for a file that cannot be written.
+pub fn unwritable(path: &Path, error: &std::io::Error) -> BatchError {
+    BatchError::Usage(format!("cannot write {}: {error}", path.display()))
 }
 
 /// Removes the file at `path`.
-pub fn remove(path: &str) -> Result<(), CliError> {
+pub fn remove(path: &str) -> Result<(), BatchError> {
     let path = std::path::absolute(path)?;
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
     Ok(Disk::real(folder)?.remove_file(&name.to_string_lossy())?)
@@ -238,7 +203,7 @@ pub fn with_run(scenario: Scenario, job: &SimJob) -> Scenario {
 }
 
 /// Writes the directory of a recorded run. `source` says where its scenario came from.
-pub fn record(folder: &Path, source: &str, run: (&SimJob, &Variant), outcome: &RunOutcome) -> Result<(), CliError> {
+pub fn record(folder: &Path, source: &str, run: (&SimJob, &Variant), outcome: &RunOutcome) -> Result<(), BatchError> {
     let (job, variant) = run;
     let scenario = with_run(variant.scenario.clone(), job).to_toml();
     let summary = RunSummary {
@@ -265,37 +230,6 @@ pub fn record(folder: &Path, source: &str, run: (&SimJob, &Variant), outcome: &R
         }
         Ok(())
     })
-}
-
-/// The arguments of `gregor sim show`.
-#[derive(clap::Args)]
-#[command(after_help = "Examples:\n  gregor sim show gregor-runs/orders-1\n  gregor sim show gregor-runs/orders-1 \
-                        --node 2 --partition orders-0")]
-pub struct ShowArgs {
-    /// Run directory
-    #[arg(value_name = "DIR")]
-    folder: PathBuf,
-    /// Show only the events of this node
-    #[arg(long)]
-    node: Option<i32>,
-    /// Show only the events of this partition, such as orders-0
-    #[arg(long)]
-    partition: Option<String>,
-}
-
-impl ShowArgs {
-    /// Prints the event log and the result of a recorded run.
-    pub fn run(self) -> Result<ExitCode, CliError> {
-        let summary = read_summary(&self.folder)?;
-        let timeline = loading::read_text(&self.folder.join(TIMELINE)).map_err(CliError::usage)?;
-        let entries: Vec<RecordingEntry> = timeline.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
-        println!("{}\n", results::heading(&summary));
-        println!("{}", format_event_log(&entries, &EventLogFilter { node: self.node, partition: self.partition }));
-        print!("{}", results::single_run(&summary));
-        println!("\nreplay: gregor sim replay {}", quoted(&self.folder.to_string_lossy()));
-        println!("report: {}", self.folder.join(REPORT).display());
-        Ok(ExitCode::SUCCESS)
-    }
 }
 
 #[cfg(test)]

@@ -1,21 +1,18 @@
 //! `gregor sim sweep --guided`: coverage-guided search. Every second run mutates the fault schedule of an earlier run
 //! that reached rare coverage points.
 
-use super::folder;
-use crate::output::CliError;
-use runtime::time;
-use sim::{
-    scenario::Scenario,
-    search::{
-        driver::{self, JobPlan, JobResult},
-        guide::SearchGuide,
-        token::{SWARM, SimJob},
-    },
+use super::{BatchError, folder};
+use crate::search::{
+    driver::{self, JobPlan, JobResult},
+    guide::SearchGuide,
+    token::{SWARM, SimJob},
 };
+use runtime::time;
+use scenario::Scenario;
 use std::path::PathBuf;
 
 /// The parameters of a guided search.
-pub(super) struct GuidedSearch {
+pub struct GuidedSearch {
     /// The first seed.
     pub from: u64,
     /// The maximum number of runs.
@@ -35,7 +32,7 @@ pub(super) struct GuidedSearch {
 
 impl GuidedSearch {
     /// Runs the search and calls `on_result` for each result. The scenario files of runs that pass are deleted.
-    pub async fn run(self, mut on_result: impl FnMut(&JobResult)) -> Result<Vec<JobResult>, CliError> {
+    pub async fn run(self, on_result: &mut dyn FnMut(&JobResult)) -> Result<Vec<JobResult>, BatchError> {
         let (mut guide, mut results) = (SearchGuide::default(), Vec::new());
         let mut number = 0;
         while number < self.count && self.deadline.is_none_or(|deadline| time::now() < deadline) {
@@ -47,9 +44,9 @@ impl GuidedSearch {
             number = end;
             let plan = JobPlan { twice: self.twice, ..JobPlan::new(jobs, self.parallel) };
             let mut done = driver::execute(plan, |_, done| on_result(done)).await?;
-            done.sort_by(|one, other| one.job.cmp(&other.job));
+            driver::sort_by_job(&mut done);
             for done in &done {
-                let scenario = driver::variant(&done.job).map_err(CliError::new)?.scenario;
+                let scenario = driver::variant(&done.job).map_err(BatchError::Failed)?.scenario;
                 guide.record_run(&scenario, done.job.seed, done.outcome.reached.keys().map(String::as_str));
                 if done.job.source != SWARM && !done.has_failed() {
                     folder::remove(&done.job.source)?;
@@ -60,7 +57,7 @@ impl GuidedSearch {
         Ok(results)
     }
 
-    async fn job(&self, guide: &SearchGuide, index: u64) -> Result<SimJob, CliError> {
+    async fn job(&self, guide: &SearchGuide, index: u64) -> Result<SimJob, BatchError> {
         let seed = self.from + index;
         let is_valid = |(child, _): &(Scenario, u64)| child.check().is_ok();
         match guide.child(seed).filter(|_| index % 2 == 1).filter(is_valid) {

@@ -1,16 +1,15 @@
 //! Turns the names on a command line into scenarios: files, directories, built-in scenarios and their groups.
 
-use super::{folder, results};
-use crate::output::CliError;
-use runtime::disk::Disk;
-use sim::{
-    loading,
-    scenario::{Scenario, Variant},
+use super::{BatchError, folder};
+use crate::{
+    built_in, loading,
     search::{
         driver,
-        token::{self, SCENARIOS, ScenarioSource},
+        token::{self, ScenarioSource},
     },
 };
+use runtime::disk::Disk;
+use scenario::{Scenario, Variant};
 use std::path::Path;
 
 /// The directories that hold generated files, besides the hidden ones and run directories.
@@ -33,12 +32,12 @@ pub struct SelectedScenario {
 impl SelectedScenario {
     /// Fails if the file, or a properties file that it names, has changed since it was loaded. Each run reads them
     /// again, so the results would then be those of different scenarios.
-    pub fn check_unchanged(&self) -> Result<(), CliError> {
+    pub fn check_unchanged(&self) -> Result<(), BatchError> {
         let name = ScenarioSource::parse(&self.source).name;
         let is_same = |now: &Variant| now.name == self.variant && now.scenario == self.scenario;
         match driver::load(name).is_ok_and(|file| file.variants.iter().any(is_same)) {
             true => Ok(()),
-            false => Err(CliError::usage(format!("{name} or its properties changed during the runs: run it again"))),
+            false => Err(BatchError::Usage(format!("{name} or its properties changed during the runs: run it again"))),
         }
     }
 }
@@ -55,7 +54,7 @@ pub struct ScenarioSelection {
 impl ScenarioSelection {
     /// Loads the named scenarios, or all built-in ones if there is no name. With `has_random_faults`, their jobs have
     /// generated timelines.
-    pub fn load(names: &[String], has_random_faults: bool) -> Result<Self, CliError> {
+    pub fn load(names: &[String], has_random_faults: bool) -> Result<Self, BatchError> {
         let mut selection = Self::default();
         let mut files: Vec<String> = if names.is_empty() { builtin("") } else { Vec::new() };
         for name in names {
@@ -66,7 +65,7 @@ impl ScenarioSelection {
             }
         }
         for file in &files {
-            let loaded = driver::load(file).map_err(CliError::usage)?;
+            let loaded = driver::load(file).map_err(BatchError::Usage)?;
             loaded.notes.into_iter().for_each(|note| selection.note(note));
             // An error names the file as the user did, but a token must not depend on this host.
             let path = folder::relative(Path::new(file)).to_string_lossy().into_owned();
@@ -83,11 +82,6 @@ impl ScenarioSelection {
         Ok(selection)
     }
 
-    /// Prints the notes on standard error.
-    pub fn print_notes(&self) {
-        self.notes.iter().for_each(|note| eprint!("{}", results::wrap(&format!("note: {note}"), "")));
-    }
-
     fn note(&mut self, note: String) {
         if !self.notes.contains(&note) {
             self.notes.push(note);
@@ -95,7 +89,7 @@ impl ScenarioSelection {
     }
 
     /// Returns the files or built-in scenarios that a name stands for. A directory hides a group of the same name.
-    fn expand(&mut self, name: &str) -> Result<Vec<String>, CliError> {
+    fn expand(&mut self, name: &str) -> Result<Vec<String>, BatchError> {
         let (path, group) = (Path::new(name), builtin(&format!("{name}/")));
         if path.is_dir() {
             let mut all = Vec::new();
@@ -105,7 +99,7 @@ impl ScenarioSelection {
                 self.note(format!("skipped, because they have no key of a scenario: {}", others.join(", ")));
             }
             let message = format!("there is no scenario in {name}: add a .toml file; `gregor sim init` writes one");
-            return if files.is_empty() { Err(CliError::usage(message)) } else { Ok(files) };
+            return if files.is_empty() { Err(BatchError::Usage(message)) } else { Ok(files) };
         }
         if name.ends_with(".toml") {
             return Ok(vec![name.strip_prefix("./").unwrap_or(name).to_owned()]);
@@ -113,21 +107,25 @@ impl ScenarioSelection {
         match token::builtin_scenario(name) {
             _ if !group.is_empty() => Ok(group),
             Ok((full, _)) => Ok(vec![full.to_owned()]),
-            Err(_) if path.exists() => Err(CliError::usage(format!("{name} is not a scenario: write a .toml file"))),
-            Err(message) => Err(CliError::usage(message)),
+            Err(_) if path.exists() => Err(BatchError::Usage(format!("{name} is not a scenario: write a .toml file"))),
+            Err(message) => Err(BatchError::Usage(message)),
         }
     }
 }
 
 /// Returns the names of the built-in scenarios that start with `prefix`.
 fn builtin(prefix: &str) -> Vec<String> {
-    SCENARIOS.iter().filter(|(name, _)| name.starts_with(prefix)).map(|(name, _)| (*name).to_owned()).collect()
+    built_in::scenarios()
+        .iter()
+        .filter(|(name, _)| name.starts_with(prefix))
+        .map(|(name, _)| (*name).to_owned())
+        .collect()
 }
 
 /// Adds the paths of the `.toml` files below `parent`, in the order of their names. It follows links.
-fn find_toml_files(parent: &Path, found: &mut Vec<String>) -> Result<(), CliError> {
+fn find_toml_files(parent: &Path, found: &mut Vec<String>) -> Result<(), BatchError> {
     let entries = Disk::real_unchecked(parent).list("");
-    let entries = entries.map_err(|error| CliError::usage(format!("cannot read {}: {error}", parent.display())))?;
+    let entries = entries.map_err(|error| BatchError::Usage(format!("cannot read {}: {error}", parent.display())))?;
     for entry in entries.into_iter().filter(|entry| !entry.name.starts_with('.')) {
         let path = parent.join(&entry.name);
         let leads_back =

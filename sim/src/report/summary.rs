@@ -1,9 +1,10 @@
 //! Pure. The summary of a run, written to `run.json` in the run's directory.
 
 use crate::{
+    built_in,
     external::ServiceSummary,
     run::{Finding, RunFailure, RunOutcome},
-    search::token::{CODE_VERSION, ReplayToken, SimJob},
+    search::token::{ReplayToken, SimJob},
 };
 use history::outcomes::Outcomes;
 use scenario::Variant;
@@ -64,7 +65,7 @@ impl RunSummary {
             seed: job.seed,
             variant: variant.name.clone(),
             mutant: job.mutant.clone(),
-            code_version: CODE_VERSION.into(),
+            code_version: built_in::code_version().into(),
             scenario_digest: String::new(),
             hash: outcome.hash.clone(),
             verdict: outcome.verdict(),

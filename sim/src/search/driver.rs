@@ -88,6 +88,11 @@ impl JobResult {
     }
 }
 
+/// Sorts results by source, seed and mutant, so that they do not depend on which run has finished first.
+pub fn sort_by_job(results: &mut [JobResult]) {
+    results.sort_by(|one, other| one.job.cmp(&other.job));
+}
+
 /// Progress counters for a batch of jobs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct JobProgress {

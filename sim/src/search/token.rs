@@ -1,12 +1,8 @@
 //! Pure. Replay tokens. A token identifies a run by its scenario source, seed, mutant (if any) and code version. Every
 //! failure prints one, such as `swarm:5bd1e9@3f2a9c1b` or `isr/leader-power-loss:1+ack-after-stepdown@3f2a9c1b`.
 
+use crate::built_in;
 use std::fmt;
-
-pub use code_version::CODE_VERSION;
-
-/// The name and TOML text of each scenario that is built into this binary.
-pub const SCENARIOS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
 
 /// The inputs of one run, excluding the code version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +61,7 @@ pub struct ReplayToken {
 impl ReplayToken {
     /// Returns the token for `job` with this binary's code version.
     pub fn of(job: &SimJob) -> Self {
-        Self { job: job.clone(), code_version: CODE_VERSION.into() }
+        Self { job: job.clone(), code_version: built_in::code_version().into() }
     }
 
     /// Parses a token of the form `source:seed[+mutant]@code_version`.
@@ -73,7 +69,7 @@ impl ReplayToken {
     /// # Errors
     /// Returns a message with an example of the format if `text` is malformed.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let invalid = || format!("'{text}' is not a run token: write it as swarm:5bd1e9@{CODE_VERSION}");
+        let invalid = || format!("'{text}' is not a run token: write it as swarm:5bd1e9@{}", built_in::code_version());
         let (run, code_version) = text.rsplit_once('@').ok_or_else(invalid)?;
         let (source, seed) = run.rsplit_once(':').ok_or_else(invalid)?;
         let (seed, mutant) =
@@ -101,7 +97,7 @@ impl fmt::Display for ReplayToken {
 /// Fails if no scenario matches, or if several do, in which case the message lists them.
 pub fn builtin_scenario(name: &str) -> Result<(&'static str, &'static str), String> {
     let matching = |(full, _): &&(&'static str, &'static str)| *full == name || full.rsplit('/').next() == Some(name);
-    let found: Vec<_> = SCENARIOS.iter().filter(matching).collect();
+    let found: Vec<_> = built_in::scenarios().iter().filter(matching).collect();
     match found[..] {
         [one] => Ok(*one),
         [] => Err(format!("there is no scenario '{name}': write a .toml file, or a name from `gregor sim list`")),
@@ -141,7 +137,7 @@ mod tests {
 
     #[test]
     fn builtin_scenarios_all_load() {
-        for (name, text) in SCENARIOS {
+        for (name, text) in built_in::scenarios() {
             crate::loading::load_text(name, text).unwrap_or_else(|error| panic!("{error}"));
         }
     }

@@ -4,17 +4,12 @@
 //! distinguish that run's reassignments from those of other tools: it waits for all, and throttles all.
 
 use super::{
+    PlacementError, PlacementSession,
     plan::PartitionMove,
-    report::{brokers_named, format_bytes},
-    retry::retry,
     survey::{self, PlacementGoal, PlacementSurvey, Reassignments},
     throttle::ReplicationThrottle,
 };
-use crate::{
-    logging::announce,
-    output::{CliError, count},
-    session::{Session, WaitNotice},
-};
+use crate::text::{brokers_named, count, format_bytes};
 use client::{
     BrokerId, ClientError, ErrorCode, PartitionName,
     admin::{Admin, ElectionType, Reassignment},
@@ -39,7 +34,7 @@ const FOREVER: Duration = Duration::MAX;
 
 /// One run of `drain` or `rebalance`.
 pub struct ReplicaMover<'a> {
-    session: &'a Session,
+    session: &'a PlacementSession,
     goal: &'a PlacementGoal,
     /// The maximum number of replicas that one broker copies at a time.
     concurrency: usize,
@@ -53,7 +48,7 @@ pub struct ReplicaMover<'a> {
 impl<'a> ReplicaMover<'a> {
     /// Prepares a run, and changes nothing yet.
     pub fn new(
-        session: &'a Session,
+        session: &'a PlacementSession,
         goal: &'a PlacementGoal,
         concurrency: usize,
         throttle: ReplicationThrottle,
@@ -70,26 +65,29 @@ impl<'a> ReplicaMover<'a> {
         &mut self,
         first: &PlacementSurvey,
         moves: Vec<PartitionMove>,
-    ) -> Result<PlacementSurvey, CliError> {
+    ) -> Result<PlacementSurvey, PlacementError> {
         let session = self.session;
         self.execute(first, moves).await?;
         let mut plans = 1;
         loop {
             // The brokers learn of the last reassignment a moment after the controller.
             time::sleep(POLL_INTERVAL).await;
-            let survey = retry(FOREVER, async || PlacementSurvey::take(session).await).await?;
-            let planned = survey.plan(self.goal);
-            let Err(unfinished) = self.check_finished(&survey, &planned) else {
-                retry(FOREVER, async || elect_preferred(session, &survey).await).await?;
-                retry(FOREVER, async || self.throttle.remove(session).await).await?;
+            let survey = session.retry(FOREVER, async || PlacementSurvey::take(session).await).await?;
+            let (moves, finished) = match survey.plan(self.goal) {
+                Ok(moves) => (moves.clone(), self.check_finished(&survey, &moves)),
+                Err(error) => (Vec::new(), Err(error)),
+            };
+            let Err(unfinished) = finished else {
+                session.retry(FOREVER, async || elect_preferred(session, &survey).await).await?;
+                session.retry(FOREVER, async || self.throttle.remove(session).await).await?;
                 return Ok(survey);
             };
             if plans == PLANS_MAX {
-                retry(FOREVER, async || elect_preferred(session, &survey).await).await?;
-                return Err(CliError::new(unfinished));
+                session.retry(FOREVER, async || elect_preferred(session, &survey).await).await?;
+                return Err(unfinished);
             }
             plans += 1;
-            self.execute(&survey, planned.unwrap_or_default()).await?;
+            self.execute(&survey, moves).await?;
         }
     }
 
@@ -100,17 +98,13 @@ impl<'a> ReplicaMover<'a> {
         Ok((running > 0).then(|| format!("the cluster continues with {}{throttled}", count(running, "reassignment"))))
     }
 
-    fn check_finished(
-        &self,
-        survey: &PlacementSurvey,
-        planned: &Result<Vec<PartitionMove>, CliError>,
-    ) -> Result<(), String> {
-        let remaining = planned.as_ref().map_err(ToString::to_string)?.len() + survey.running.len();
-        if remaining > 0 {
+    fn check_finished(&self, survey: &PlacementSurvey, planned: &[PartitionMove]) -> Result<(), PlacementError> {
+        let partitions = planned.len() + survey.running.len();
+        if partitions > 0 {
             let cause = self.obstacle.as_deref().unwrap_or("the topics keep changing, so run the command again");
-            return Err(format!("{} did not move: {cause}", count(remaining, "partition")));
+            return Err(PlacementError::Unfinished { partitions, cause: cause.to_owned() });
         }
-        self.goal.drained.iter().try_for_each(|id| survey.check_nothing_hidden(*id)).map_err(|error| error.message)
+        self.goal.drained.iter().try_for_each(|id| survey.check_nothing_hidden(*id))
     }
 
     /// Returns when each move is complete or left out, and no reassignment is in progress.
@@ -118,7 +112,7 @@ impl<'a> ReplicaMover<'a> {
         let (session, total) = (self.session, pending.len() + survey.running.len());
         self.obstacle = None;
         let mut limited = BTreeSet::new();
-        let (mut reported_at, mut notice) = (time::now(), WaitNotice::default());
+        let (mut reported_at, mut awaited) = (time::now(), None);
         if total == 0 {
             return Ok(());
         }
@@ -131,21 +125,25 @@ impl<'a> ReplicaMover<'a> {
                 }
                 Ok::<_, ClientError>((self.advance(survey, &mut pending, &live).await?, live))
             };
-            let (running, live) = retry(FOREVER, step).await?;
+            let (running, live) = session.retry(FOREVER, step).await?;
             if pending.is_empty() && running.is_empty() {
                 return Ok(());
             }
             let down = awaited_brokers(&pending, &running, &live);
             if down.is_empty() {
-                notice = WaitNotice::default();
+                awaited = None;
             } else {
                 let down = brokers_named(&down);
-                notice.show(format!("some partitions cannot move without {down}: start it, or interrupt and drain it"));
+                let cause = format!("some partitions cannot move without {down}: start it, or interrupt and drain it");
+                session.announce_wait(&mut awaited, cause);
             }
             if reported_at.elapsed() >= PROGRESS_INTERVAL {
                 let (done, active) = (total.saturating_sub(pending.len() + running.len()), running.len());
                 let left = format_bytes(bytes_left(session, survey, &pending, &running, &live).await);
-                announce(Level::INFO, &format!("{done} of {total} partitions done, {active} in progress, {left} left"));
+                (session.announce)(
+                    Level::INFO,
+                    &format!("{done} of {total} partitions done, {active} in progress, {left} left"),
+                );
                 reported_at = time::now();
             }
             time::sleep(POLL_INTERVAL).await;
@@ -256,7 +254,7 @@ fn awaited_brokers(
 
 /// Estimates the bytes that are still to be copied, from the sizes at the time of the plan.
 async fn bytes_left(
-    session: &Session,
+    session: &PlacementSession,
     survey: &PlacementSurvey,
     pending: &[PartitionMove],
     running: &Reassignments,
@@ -282,7 +280,7 @@ async fn bytes_left(
 
 /// Elects the preferred leaders: a reassignment leaves the leadership where it is if that replica stays. It covers all
 /// partitions, because those of an interrupted run are not known.
-async fn elect_preferred(session: &Session, survey: &PlacementSurvey) -> Result<(), ClientError> {
+async fn elect_preferred(session: &PlacementSession, survey: &PlacementSurvey) -> Result<(), ClientError> {
     let misled = survey.partitions.iter().filter(|(_, (_, now))| now.leader != now.replicas.first().copied());
     let misled: Vec<PartitionName> = misled.map(|(tp, _)| tp.clone()).collect();
     let is_harmless = |error: &ClientError| {
@@ -295,7 +293,10 @@ async fn elect_preferred(session: &Session, survey: &PlacementSurvey) -> Result<
     }
     if let Some((tp, error)) = failed.first() {
         let partitions = count(failed.len(), "partition");
-        announce(Level::WARN, &format!("cannot elect the preferred leader of {partitions}, such as {tp}: {error}"));
+        (session.announce)(
+            Level::WARN,
+            &format!("cannot elect the preferred leader of {partitions}, such as {tp}: {error}"),
+        );
     }
     Ok(())
 }

@@ -1,26 +1,31 @@
-//! Repeats a whole step of `gregor broker`, so that it decides again from the state that an outage has left.
+//! Repeats a whole step of a drain or a rebalance, so that it decides again from the state that an outage has left.
 
-use crate::session::WaitNotice;
+use super::PlacementSession;
 use client::ClientError;
 use runtime::time;
 use std::time::Duration;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Repeats a step until it succeeds, and meanwhile says what fails.
-///
-/// # Errors
-/// An error that is not retriable, or the last one when `limit` has passed.
-pub async fn retry<T>(
-    limit: Duration,
-    mut step: impl AsyncFnMut() -> Result<T, ClientError>,
-) -> Result<T, ClientError> {
-    let (started_at, mut notice) = (time::now(), WaitNotice::default());
-    loop {
-        match Box::pin(step()).await {
-            Err(error) if error.is_retriable() && started_at.elapsed() < limit => notice.show(error.to_string()),
-            result => return result,
+impl PlacementSession {
+    /// Repeats a step until it succeeds, and meanwhile says what fails.
+    ///
+    /// # Errors
+    /// An error that is not retriable, or the last one when `limit` has passed.
+    pub async fn retry<T>(
+        &self,
+        limit: Duration,
+        mut step: impl AsyncFnMut() -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let (started_at, mut cause) = (time::now(), None);
+        loop {
+            match Box::pin(step()).await {
+                Err(error) if error.is_retriable() && started_at.elapsed() < limit => {
+                    self.announce_wait(&mut cause, error.to_string())
+                }
+                result => return result,
+            }
+            time::sleep(RETRY_PAUSE).await;
         }
-        time::sleep(RETRY_PAUSE).await;
     }
 }

@@ -1,9 +1,8 @@
 //! The brokers, replicas and reassignments of a cluster at one time, from which `gregor broker` plans.
 
-use super::plan::{self, PartitionMove, PlanScope, ReplicaAssignment};
-use crate::{
-    output::{CliError, comma_list, count},
-    session::Session,
+use super::{
+    PlacementError, PlacementSession,
+    plan::{self, PartitionMove, PlanScope, ReplicaAssignment},
 };
 use client::{
     BrokerId, ClientError, ErrorCode, PartitionName, TopicId,
@@ -47,12 +46,12 @@ pub struct PlacementSurvey {
 }
 
 /// Returns the brokers that are registered and not fenced.
-pub async fn live_brokers(session: &Session) -> Result<BTreeSet<BrokerId>, ClientError> {
+pub async fn live_brokers(session: &PlacementSession) -> Result<BTreeSet<BrokerId>, ClientError> {
     Ok(session.admin.describe_cluster().await?.brokers.iter().map(|broker| broker.broker_id).collect())
 }
 
 /// Describes the partitions of those of the topics that still exist.
-pub async fn describe(session: &Session, topics: &[String]) -> Result<DescribedPartitions, ClientError> {
+pub async fn describe(session: &PlacementSession, topics: &[String]) -> Result<DescribedPartitions, ClientError> {
     let mut partitions = DescribedPartitions::new();
     // An empty list would mean all topics.
     if topics.is_empty() {
@@ -72,7 +71,7 @@ pub async fn describe(session: &Session, topics: &[String]) -> Result<DescribedP
 
 impl PlacementSurvey {
     /// Asks the controller and every live broker.
-    pub async fn take(session: &Session) -> Result<Self, ClientError> {
+    pub async fn take(session: &PlacementSession) -> Result<Self, ClientError> {
         let brokers = session.admin.list_brokers().await?.into_iter();
         let brokers: BTreeMap<_, _> = brokers.map(|broker| (broker.broker_id, broker)).collect();
         let live = brokers.values().filter(|broker| !broker.is_fenced).map(|broker| broker.broker_id);
@@ -120,16 +119,14 @@ impl PlacementSurvey {
     }
 
     /// Checks that the broker has no replica of a hidden partition. A broker that is down may have one of each.
-    pub fn check_nothing_hidden(&self, id: BrokerId) -> Result<(), CliError> {
+    pub fn check_nothing_hidden(&self, id: BrokerId) -> Result<(), PlacementError> {
         let may_have = |tp: &&PartitionName| self.logs.get(&id).is_none_or(|logs| logs.contains_key(*tp));
         let Some(tp) = self.hidden_partitions().into_iter().find(may_have) else { return Ok(()) };
-        Err(CliError::new(format!(
-            "broker {id} may have a replica of {tp}, which the metadata omits: check that you may describe all topics"
-        )))
+        Err(PlacementError::HiddenReplica { id, tp: tp.clone() })
     }
 
     /// Checks that a broker is registered or has replicas.
-    pub fn require_broker(&self, id: BrokerId) -> Result<(), CliError> {
+    pub fn require_broker(&self, id: BrokerId) -> Result<(), PlacementError> {
         if self.brokers.contains_key(&id) || self.replicas_on(id) > 0 {
             return Ok(());
         }
@@ -137,24 +134,19 @@ impl PlacementSurvey {
     }
 
     /// Returns the error for an id that is not that of a broker.
-    pub fn no_such_broker(&self, id: BrokerId) -> CliError {
-        let known: Vec<BrokerId> = self.brokers.keys().copied().collect();
-        CliError::new(format!("there is no broker {id}: the brokers are {}", comma_list(&known)))
+    pub fn no_such_broker(&self, id: BrokerId) -> PlacementError {
+        PlacementError::NoSuchBroker { id, known: self.brokers.keys().copied().collect() }
     }
 
     /// Plans the moves that remain after the reassignments in progress.
     ///
     /// # Errors
     /// Too few brokers remain, or one that is to keep its replicas is down: a reassignment would wait for it.
-    pub fn plan(&self, goal: &PlacementGoal) -> Result<Vec<PartitionMove>, CliError> {
+    pub fn plan(&self, goal: &PlacementGoal) -> Result<Vec<PartitionMove>, PlacementError> {
         let mut replicas = self.assignment.values().flatten();
         if let Some(id) = replicas.find(|id| !self.is_live(**id) && !goal.drained.contains(*id)) {
-            let ids: Vec<String> = goal.drained.iter().chain([id]).map(ToString::to_string).collect();
-            return Err(CliError::new(format!(
-                "broker {id} is down and has {}: start it, or replace them with `gregor broker drain {}`",
-                count(self.replicas_on(*id), "replica"),
-                ids.join(" ")
-            )));
+            let drain = goal.drained.iter().chain([id]).copied().collect();
+            return Err(PlacementError::BrokerDown { id: *id, replicas: self.replicas_on(*id), drain });
         }
         let remaining = self.brokers.iter().filter(|(id, broker)| !broker.is_fenced && !goal.drained.contains(*id));
         let racks = remaining.map(|(id, broker)| (*id, broker.rack.clone())).collect();

@@ -4,8 +4,10 @@
 //! The command writes its numbers with a leading zero, which brokers ignore. Thus a later run, also on another host,
 //! recognizes the settings that a killed run has left, and no run changes or removes a setting of the user.
 
-use super::survey::{self, PlacementSurvey, Reassignments};
-use crate::{logging::announce, session::Session};
+use super::{
+    PlacementSession,
+    survey::{self, PlacementSurvey, Reassignments},
+};
 use client::{
     BrokerId, ClientError, ErrorCode,
     admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource},
@@ -65,7 +67,7 @@ impl ReplicationThrottle {
     /// Finds the settings of an earlier run. If that run has left work, its rate applies unless `requested` replaces
     /// it. A rate alone is what a finished run could not remove from a broker that was down.
     pub async fn find(
-        session: &Session,
+        session: &PlacementSession,
         survey: &PlacementSurvey,
         requested: Option<ThrottleRate>,
     ) -> Result<Self, ClientError> {
@@ -94,7 +96,7 @@ impl ReplicationThrottle {
 
     /// Sets the rate on a broker, unless the user has set one there. Without a rate, removes that of an earlier run,
     /// which would still limit the replicas that the user lists.
-    pub async fn limit(&mut self, session: &Session, id: BrokerId) -> Result<(), ClientError> {
+    pub async fn limit(&mut self, session: &PlacementSession, id: BrokerId) -> Result<(), ClientError> {
         let Some(rate) = self.rate else {
             let has_rate = self.rates.iter().any(|(broker, _)| *broker == id);
             return if has_rate { self.remove_rates(session, id).await } else { Ok(()) };
@@ -106,14 +108,14 @@ impl ReplicationThrottle {
                 changes.insert(key.to_owned(), AlterConfigOp::Set(format!("0{rate}")));
             } else {
                 let value = broker_value(&configs, key).flatten().unwrap_or("(hidden)");
-                announce(tracing::Level::WARN, &format!("broker {id} keeps its own {key}={value}"));
+                (session.announce)(tracing::Level::WARN, &format!("broker {id} keeps its own {key}={value}"));
             }
         }
         alter(session, BTreeMap::from([(ConfigResource::Broker(Some(id)), changes)])).await
     }
 
     /// Makes the topics list exactly the replicas of these reassignments, besides the user's entries.
-    pub async fn cover(&mut self, session: &Session, running: &Reassignments) -> Result<(), ClientError> {
+    pub async fn cover(&mut self, session: &PlacementSession, running: &Reassignments) -> Result<(), ClientError> {
         let wanted = if self.rate.is_some() { replica_lists(running) } else { BTreeMap::new() };
         let is_current = |topic: &String| self.topics.get(topic).map(Option::as_ref) == wanted.get(topic).map(Some);
         let stale: BTreeSet<String> =
@@ -140,20 +142,20 @@ impl ReplicationThrottle {
 
     /// Removes all settings. A rate that stays on an unreachable broker only causes a warning, because it limits no
     /// replica of this command.
-    pub async fn remove(&mut self, session: &Session) -> Result<(), ClientError> {
+    pub async fn remove(&mut self, session: &PlacementSession) -> Result<(), ClientError> {
         self.cover(session, &Reassignments::new()).await?;
         let live = survey::live_brokers(session).await?;
         for id in self.rates.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>() {
             if !live.contains(&id) || self.remove_rates(session, id).await.is_err() {
                 let message = format!("cannot remove the throttle rate of broker {id}: the next run removes it");
-                announce(tracing::Level::WARN, &message);
+                (session.announce)(tracing::Level::WARN, &message);
             }
         }
         Ok(())
     }
 
     /// Removes the settings that no reassignment in progress needs, and returns the number of those reassignments.
-    pub async fn release(&mut self, session: &Session) -> Result<usize, ClientError> {
+    pub async fn release(&mut self, session: &PlacementSession) -> Result<usize, ClientError> {
         let running = session.admin.list_partition_reassignments().await?;
         if running.is_empty() {
             self.remove(session).await?;
@@ -163,7 +165,7 @@ impl ReplicationThrottle {
         Ok(running.len())
     }
 
-    async fn remove_rates(&self, session: &Session, id: BrokerId) -> Result<(), ClientError> {
+    async fn remove_rates(&self, session: &PlacementSession, id: BrokerId) -> Result<(), ClientError> {
         let configs = describe_broker(session, id).await?;
         let own = RATE_KEYS.into_iter().filter(|key| self.may_change(&configs, id, key));
         let changes = own.map(|key| (key.to_owned(), AlterConfigOp::Delete)).collect();
@@ -212,13 +214,16 @@ fn rewrite(list: &str, own: &[String]) -> Option<AlterConfigOp> {
     }
 }
 
-async fn describe_broker(session: &Session, id: BrokerId) -> Result<Configs, ClientError> {
+async fn describe_broker(session: &PlacementSession, id: BrokerId) -> Result<Configs, ClientError> {
     let mut described = session.admin.describe_configs(&[ConfigResource::Broker(Some(id))]).await?;
     described.pop().map_or_else(|| Ok(Configs::new()), |description| description.entries)
 }
 
 /// Returns the values of [`REPLICA_KEYS`] for those of the topics that still exist.
-async fn describe_lists(session: &Session, topics: &[&str]) -> Result<Vec<(String, [String; 2])>, ClientError> {
+async fn describe_lists(
+    session: &PlacementSession,
+    topics: &[&str],
+) -> Result<Vec<(String, [String; 2])>, ClientError> {
     let resources: Vec<_> = topics.iter().map(|topic| ConfigResource::Topic((*topic).to_owned())).collect();
     let mut lists = Vec::new();
     for description in session.admin.describe_configs(&resources).await? {
@@ -234,7 +239,10 @@ async fn describe_lists(session: &Session, topics: &[&str]) -> Result<Vec<(Strin
     Ok(lists)
 }
 
-async fn alter(session: &Session, mut changes: BTreeMap<ConfigResource, AlterConfigOps>) -> Result<(), ClientError> {
+async fn alter(
+    session: &PlacementSession,
+    mut changes: BTreeMap<ConfigResource, AlterConfigOps>,
+) -> Result<(), ClientError> {
     changes.retain(|_, operations| !operations.is_empty());
     let outcomes = session.admin.incremental_alter_configs(&changes, false).await?;
     outcomes.into_values().filter_map(Result::err).find(|error| !is_deleted(error)).map_or(Ok(()), Err)

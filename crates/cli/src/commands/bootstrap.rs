@@ -26,6 +26,7 @@ const DEFAULT_PORT: &str = "9092";
 
 // Not a doc comment, which clap would show as the description of each command that has these options.
 #[derive(clap::Args)]
+#[allow(missing_docs, reason = "see above")]
 pub struct BootstrapArgs {
     /// Bootstrap servers (default: --command-config, KAFKA_BOOTSTRAP_SERVERS, GREGOR_CLUSTER_DIR, the current profile,
     /// the local cluster, localhost:9092)
@@ -42,6 +43,11 @@ pub struct BootstrapArgs {
 }
 
 impl BootstrapArgs {
+    /// Returns whether an option or `GREGOR_BOOTSTRAP` names a cluster.
+    pub fn names_cluster(&self) -> bool {
+        self.bootstrap.is_some() || self.command_config.is_some()
+    }
+
     /// Connects to the cluster that [`Self::target`] selects.
     ///
     /// # Errors

@@ -1,14 +1,7 @@
 //! `gregor broker`: drains, rebalances and unregisters brokers. It sends only ordinary admin requests, so it works on
 //! Apache Kafka too.
-//!
-//! A [`survey`] of the cluster yields a [`plan`], which the [`mover`] carries out under a [`throttle`].
 
-mod mover;
-mod plan;
 mod report;
-mod retry;
-mod survey;
-mod throttle;
 
 use super::BootstrapArgs;
 use crate::{
@@ -16,17 +9,19 @@ use crate::{
     output::{self, CliError, OutputFormat, count},
     session::{Dependency, Session},
 };
+use administration::{
+    placement::{
+        self, PlacementGoal, PlacementSession, PlacementSurvey, PlanScope, ReplicaMover, ReplicationThrottle,
+        ThrottleRate,
+    },
+    text::format_bytes,
+};
 use clap::Subcommand;
 use client::{BrokerId, ErrorCode};
-use mover::ReplicaMover;
-use plan::PlanScope;
 use report::PlacementReport;
-use retry::retry;
 use runtime::task::{self, block_on_real};
 use serde_json::json;
 use std::{collections::BTreeSet, num::NonZeroUsize, process::ExitCode};
-use survey::{PlacementGoal, PlacementSurvey};
-use throttle::{ReplicationThrottle, ThrottleRate};
 
 /// The exit code after a signal: 128 plus the number of `SIGINT`.
 const INTERRUPTED: u8 = 130;
@@ -82,7 +77,7 @@ struct MoveArgs {
     execute: bool,
     /// Bytes per second that each broker may send and receive for the moves, such as 50MB, or none (default: the rate
     /// of an interrupted run, or none)
-    #[arg(long, value_name = "RATE", value_parser = throttle::parse_rate)]
+    #[arg(long, value_name = "RATE", value_parser = placement::parse_rate)]
     throttle: Option<ThrottleRate>,
     /// Number of replicas that each broker copies at a time
     #[arg(long, value_name = "COUNT", default_value = "10")]
@@ -94,9 +89,9 @@ impl BrokerArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
             let session = self.bootstrap.connect().await?;
-            let survey = async {
-                retry(session.timeout, async || PlacementSurvey::take(&session).await).await.map_err(CliError::from)
-            };
+            let placement = placement_session(&session);
+            let take = async || PlacementSurvey::take(&placement).await;
+            let survey = async { Ok(placement.retry(session.timeout, take).await?) };
             let survey = session.watch(Dependency::Brokers, survey).await?;
             Box::pin(self.command.run(&session, &survey, self.output)).await
         })?;
@@ -104,10 +99,14 @@ impl BrokerArgs {
     }
 }
 
+fn placement_session(session: &Session) -> PlacementSession {
+    PlacementSession { cluster: session.cluster.clone(), admin: session.admin.clone(), announce }
+}
+
 impl Command {
     async fn run(self, session: &Session, survey: &PlacementSurvey, format: OutputFormat) -> Result<(), CliError> {
         let known = |ids: Vec<i32>| -> Result<BTreeSet<BrokerId>, CliError> {
-            ids.into_iter().map(BrokerId).map(|id| survey.require_broker(id).map(|()| id)).collect()
+            ids.into_iter().map(BrokerId).map(|id| Ok(survey.require_broker(id).map(|()| id)?)).collect()
         };
         let (goal, options) = match self {
             Self::Drain { brokers, rebalance, options } => {
@@ -150,13 +149,14 @@ impl MoveArgs {
             }
             return Ok(());
         }
-        let find = async || ReplicationThrottle::find(session, survey, self.throttle).await;
-        let throttle = retry(session.timeout, find).await?;
-        if let Some(rate) = throttle.rate.filter(|_| self.throttle.is_none()).map(report::format_bytes) {
+        let placement = placement_session(session);
+        let find = async || ReplicationThrottle::find(&placement, survey, self.throttle).await;
+        let throttle = placement.retry(session.timeout, find).await?;
+        if let Some(rate) = throttle.rate.filter(|_| self.throttle.is_none()).map(format_bytes) {
             let message = format!("keeping the throttle of an interrupted run, {rate}/s: --throttle replaces it");
             announce(tracing::Level::INFO, &message);
         }
-        let mut mover = ReplicaMover::new(session, goal, self.concurrency.get(), throttle);
+        let mut mover = ReplicaMover::new(&placement, goal, self.concurrency.get(), throttle);
         let last = match until_signal(Box::pin(mover.run(survey, moves))).await {
             Ok(last) => last,
             Err(error) => return Err(Box::pin(abandon(&mut mover, error)).await),
@@ -170,19 +170,19 @@ impl MoveArgs {
 }
 
 /// Runs `work`, or fails at SIGINT or SIGTERM.
-async fn until_signal<T>(work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
+async fn until_signal<T, E: Into<CliError>>(work: impl Future<Output = Result<T, E>>) -> Result<T, CliError> {
     runtime::select! {
         signal = task::termination_requested() => {
             signal?;
             Err(CliError { message: "interrupted".into(), code: INTERRUPTED })
         }
-        result = work => result,
+        result = work => result.map_err(Into::into),
     }
 }
 
 /// Cleans up after a run that ended early, and adds to its error what is left in the cluster.
 async fn abandon(mover: &mut ReplicaMover<'_>, error: CliError) -> CliError {
-    let left = match until_signal(async { mover.abandon().await.map_err(CliError::from) }).await {
+    let left = match until_signal(mover.abandon()).await {
         Ok(None) => return error,
         Ok(Some(left)) => left,
         Err(cause) => format!("reassignments and their throttle may remain ({cause})"),
@@ -202,8 +202,9 @@ async fn cancel(session: &Session, survey: &PlacementSurvey, format: OutputForma
             Err(error) => failures.push(CliError::new(format!("partition {tp}: {error}"))),
         }
     }
-    let mut throttle = ReplicationThrottle::find(session, survey, None).await?;
-    throttle.release(session).await?;
+    let placement = placement_session(session);
+    let mut throttle = ReplicationThrottle::find(&placement, survey, None).await?;
+    throttle.release(&placement).await?;
     match format {
         OutputFormat::Table => println!("cancelled {}", count(cancelled.len(), "reassignment")),
         OutputFormat::Json => output::print_json(&json!({ "cancelled": cancelled }))?,
@@ -234,7 +235,9 @@ async fn unregister(
     for id in brokers {
         outcomes.push(match session.admin.unregister_broker(id).await {
             Ok(()) => Ok((format!("unregistered broker {id}"), json!({ "broker": id.0 }))),
-            Err(error) if error.code() == Some(ErrorCode::BrokerIdNotRegistered) => Err(survey.no_such_broker(id)),
+            Err(error) if error.code() == Some(ErrorCode::BrokerIdNotRegistered) => {
+                Err(survey.no_such_broker(id).into())
+            }
             Err(error) => Err(CliError::new(format!("broker {id}: {error}"))),
         });
     }

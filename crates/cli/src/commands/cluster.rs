@@ -2,13 +2,15 @@
 
 mod logs;
 mod nodes;
-#[cfg(feature = "simulation")]
-pub(super) mod run;
 pub(super) mod start;
 mod status;
 mod upgrade;
 
-use crate::output::{CliError, OutputFormat};
+use crate::{
+    Program,
+    output::{CliError, OutputFormat},
+    simulator::DelegatedArgs,
+};
 use clap::Subcommand;
 use nodes::SelectorArgs;
 use runtime::task::block_on_real;
@@ -79,11 +81,7 @@ enum Command {
         rack: Option<String>,
     },
     /// Run a scenario on real processes of gregor or Apache Kafka, and measure its outcomes
-    #[cfg(feature = "simulation")]
-    Run(run::ClusterRunArgs),
-    /// Run a scenario on real processes of gregor or Apache Kafka, and measure its outcomes
-    #[cfg(not(feature = "simulation"))]
-    Run(crate::simulator::DelegatedArgs),
+    Run(DelegatedArgs),
     /// Finalize a higher metadata.version on any cluster, once all of its nodes run the new build
     Upgrade(upgrade::UpgradeArgs),
     /// Shut down nodes (default: all) gracefully
@@ -100,15 +98,12 @@ enum Command {
 
 impl ClusterArgs {
     /// Runs the selected `gregor cluster` subcommand.
-    pub fn run(self) -> Result<ExitCode, CliError> {
+    pub fn run(self, program: &Program) -> Result<ExitCode, CliError> {
         let dir = self.dir.clone().unwrap_or_else(supervisor::default_directory);
         let open = || LocalCluster::open(&dir);
         block_on_real(async {
             match self.command {
-                #[cfg(feature = "simulation")]
-                Command::Run(run) => return Box::pin(run.run()).await,
-                #[cfg(not(feature = "simulation"))]
-                Command::Run(_) => return Err(crate::simulator::exec()),
+                Command::Run(run) => return program.require_simulator()?.cluster_run(run.0).await,
                 Command::Start(start) => start.run(&dir).await?,
                 Command::Status { output, watch: None } => return status::run(&open()?, output).await,
                 Command::Status { output, watch: Some(interval) } => watch_status(&dir, output, interval).await?,

@@ -1,7 +1,6 @@
 //! `gregor completion`: generates shell completion scripts.
 
-use crate::output::CliError;
-use clap::CommandFactory;
+use crate::{Program, output::CliError};
 use std::{
     io::{self, Write},
     process::ExitCode,
@@ -19,10 +18,11 @@ pub struct CompletionArgs {
 }
 
 impl CompletionArgs {
-    /// Writes the completion script to standard output.
-    pub fn run(self) -> Result<ExitCode, CliError> {
+    /// Writes the completion script to standard output. It covers the simulator's commands if `gregor-sim` exists.
+    pub fn run(self, program: &Program) -> Result<ExitCode, CliError> {
+        program.prefer_simulator()?;
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut super::Cli::command(), "gregor", &mut script);
+        clap_complete::generate(self.shell, &mut super::definition(program), "gregor", &mut script);
         match io::stdout().write_all(&script) {
             // A reader that closes the pipe early is not an error.
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),

@@ -1,7 +1,6 @@
 //! `gregor man`: generates a manual page for each command from its help text.
 
-use crate::output::CliError;
-use clap::CommandFactory;
+use crate::{Program, output::CliError};
 use runtime::{disk::Disk, task::block_on_real};
 use std::{path::PathBuf, process::ExitCode};
 
@@ -15,12 +14,13 @@ pub struct ManArgs {
 }
 
 impl ManArgs {
-    /// Writes one manual page per command into the directory.
-    pub fn run(self) -> Result<ExitCode, CliError> {
+    /// Writes one manual page per command into the directory. The simulator's commands need `gregor-sim`.
+    pub fn run(self, program: &Program) -> Result<ExitCode, CliError> {
+        program.prefer_simulator()?;
         if !self.folder.is_dir() {
             return Err(CliError::usage(format!("{} is not a directory", self.folder.display())));
         }
-        let mut command = super::Cli::command();
+        let mut command = super::definition(program);
         command.build();
         let mut pages = Vec::new();
         render_pages("gregor", command, &mut pages)?;

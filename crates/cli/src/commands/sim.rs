@@ -1,14 +1,7 @@
-//! `gregor sim`: the deterministic simulator. A build without the simulator delegates to `gregor-sim`.
+//! `gregor sim`: the deterministic simulator. The crate `sim-cli` has its subcommands.
 
-use crate::output::CliError;
+use crate::{Program, output::CliError, simulator::DelegatedArgs};
 use std::process::ExitCode;
-
-#[cfg(feature = "simulation")]
-#[path = "sim/subcommands.rs"]
-mod subcommands;
-
-#[cfg(feature = "simulation")]
-pub use subcommands::{results, services};
 
 /// Simulate whole clusters deterministically: see what failures cost, run scenarios in CI, search for bugs
 #[derive(clap::Args)]
@@ -22,24 +15,13 @@ pub use subcommands::{results, services};
          process died or reached its time limit (ERROR)\n  125  inconclusive (with --bisect)"
 )]
 pub struct SimArgs {
-    #[cfg(feature = "simulation")]
-    #[command(subcommand)]
-    command: subcommands::SimCommand,
-    #[cfg(not(feature = "simulation"))]
     #[command(flatten)]
-    _arguments: crate::simulator::DelegatedArgs,
+    arguments: DelegatedArgs,
 }
 
 impl SimArgs {
     /// Runs the selected `gregor sim` subcommand.
-    #[cfg(feature = "simulation")]
-    pub fn run(self) -> Result<ExitCode, CliError> {
-        self.command.run()
-    }
-
-    /// Runs the subcommand in `gregor-sim`.
-    #[cfg(not(feature = "simulation"))]
-    pub fn run(self) -> Result<ExitCode, CliError> {
-        Err(crate::simulator::exec())
+    pub fn run(self, program: &Program) -> Result<ExitCode, CliError> {
+        program.require_simulator()?.sim(&self.arguments.0)
     }
 }

@@ -1,13 +1,15 @@
 //! `gregor test`: runs a temporary cluster for the duration of one command, or of a test library's process.
 
 use super::cluster::start::ShapeArgs;
-use crate::output::CliError;
+use crate::{Program, output::CliError, simulator::CALLER_VERSION_VARIABLE};
+use futures_util::future::LocalBoxFuture;
 use runtime::{
     sync::oneshot,
     task::{self, TerminationSignals, block_on_real},
     time,
 };
 use rustix::process::{Pid, Signal, kill_process};
+use scenario::ClusterSpec;
 use std::{
     io::{self, Write},
     os::unix::process::ExitStatusExt,
@@ -63,7 +65,7 @@ pub struct TestArgs {
 
 impl TestArgs {
     /// Starts the cluster, runs the command once it is ready, and then destroys the cluster.
-    pub fn run(self) -> Result<ExitCode, CliError> {
+    pub(super) fn run(self, program: &Program) -> Result<ExitCode, CliError> {
         let Some(source) = &self.scenario else {
             let plan = self.shape.plan(&PROPERTIES, PortChoice::Free, !self.no_faults)?;
             return with_cluster(&plan, async |supervisor, signals| match self.serve {
@@ -71,28 +73,32 @@ impl TestArgs {
                 false => self.run_command(supervisor, signals).await,
             });
         };
-        self.run_scenario(source)
+        program.require_simulator()?.test_with_scenario(&self, source)
     }
 
-    #[cfg(not(feature = "simulation"))]
-    fn run_scenario(&self, _source: &str) -> Result<ExitCode, CliError> {
-        Err(crate::simulator::exec())
-    }
-
-    #[cfg(feature = "simulation")]
-    fn run_scenario(&self, source: &str) -> Result<ExitCode, CliError> {
-        let scenario = super::cluster::run::load_for_test(source)?;
-        let plan = self.shape.plan_of(scenario.cluster.clone(), PortChoice::Free, true)?;
+    /// Starts a scenario's cluster, and passes it and the command to `play`. That returns the command's exit code, and the
+    /// steps of the timeline that did not happen.
+    ///
+    /// # Errors
+    /// A property is invalid, the cluster does not start, or the error of `play`.
+    pub fn run_during(
+        &self,
+        cluster: ClusterSpec,
+        play: impl AsyncFnOnce(
+            &Arc<Supervisor>,
+            LocalBoxFuture<'_, Result<u8, CliError>>,
+        ) -> Result<(u8, Vec<String>), CliError>,
+    ) -> Result<ExitCode, CliError> {
+        let plan = self.shape.plan_of(cluster, PortChoice::Free, true)?;
         with_cluster(&plan, async |supervisor, signals| {
-            let command = self.run_command(supervisor, signals);
-            let (code, missed) = super::cluster::run::play_during(&scenario, supervisor, command).await?;
-            Ok(fail_for(code?, missed))
+            let (code, missed) = play(supervisor, Box::pin(self.run_command(supervisor, signals))).await?;
+            Ok(fail_for(code, missed))
         })
     }
 
     async fn run_command(&self, supervisor: &Supervisor, signals: TerminationSignals) -> Result<u8, CliError> {
         let mut command = Command::new(&self.command[0]);
-        command.args(&self.command[1..]).env_remove(crate::CALLER_VERSION_VARIABLE);
+        command.args(&self.command[1..]).env_remove(CALLER_VERSION_VARIABLE);
         for (variable, value) in supervisor.environment() {
             match value {
                 Some(value) => command.env(variable, value),

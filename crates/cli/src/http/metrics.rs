@@ -155,7 +155,7 @@ fn write_process(out: &mut MetricWriter<'_>) -> fmt::Result {
         "Log lines that could not be written",
         crate::logging::dropped_lines(),
     )?;
-    let flavour = if cfg!(feature = "simulation") { "simulator" } else { "release" };
+    let flavour = if runtime::HAS_SIMULATION { "simulator" } else { "release" };
     let build = [("version", env!("CARGO_PKG_VERSION")), ("flavour", flavour)];
     out.gauges("gregor_build_info", "Build information in the labels; the value is always 1", [(build, 1)])
 }

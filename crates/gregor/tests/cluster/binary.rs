@@ -1,6 +1,4 @@
-//! End-to-end tests of the `gregor` binary: help, error messages, configuration, Kafka's tools and the simulator.
-
-#![allow(clippy::disallowed_methods, reason = "these tests use the real runtime")]
+//! End-to-end tests of the `gregor` binary: help, error messages, configuration and Kafka's tools.
 
 use protocol::{
     compression::Compression,
@@ -32,7 +30,6 @@ fn help_has_examples_for_every_command() {
         "acl",
         "verify",
         "log",
-        #[cfg(feature = "simulation")]
         "sim",
         "doctor",
         "test",
@@ -60,9 +57,7 @@ fn random_uuid_prints_unique_valid_cluster_ids() {
 fn invalid_command_prints_one_line_error() {
     for (arguments, expected) in [
         (&["server", "--config", "nowhere.properties"][..], "nowhere.properties does not exist"),
-        #[cfg(feature = "simulation")]
         (&["sim", "replay", "nonsense"], "is not a run"),
-        #[cfg(feature = "simulation")]
         (&["sim", "run", "no-such-scenario"], "there is no scenario"),
         (&["cluster", "--dir", "nowhere", "status"], "there is no cluster in nowhere"),
         (&["cluster", "--dir", "nowhere", "upgrade", "--dry-run"], "there is no cluster in nowhere"),
@@ -435,97 +430,4 @@ fn binary_exits_silently_on_broken_pipe() {
     let out = printing.wait_with_output().expect("the process exits");
     assert_eq!(out.status.code(), Some(141), "{}", text(&out.stderr));
     assert_eq!(text(&out.stderr), "");
-}
-
-#[cfg(feature = "simulation")]
-mod simulated {
-    use super::*;
-
-    #[test]
-    fn sweep_produces_same_hash_when_seed_runs_twice() {
-        let out = gregor(&["sim", "sweep", "--seeds", "2", "--twice", "--hashes"]);
-        let output = text(&out.stdout);
-        assert!(out.status.success(), "{output}");
-        assert!(output.contains("2 identical, 0 different"), "{output}");
-    }
-
-    #[test]
-    fn sweep_finds_mutant_and_replay_reproduces_it_in_another_environment() {
-        let temporary = TestDir::new();
-        let folder: &str = &temporary.path("runs");
-        let found = gregor(&["sim", "sweep", "--seeds", "3", "--mutant", "ack-before-replication", "--out", folder]);
-        let output = text(&found.stdout);
-        assert_eq!(found.status.code(), Some(1), "{output}");
-        let token = output
-            .split("gregor sim replay ")
-            .nth(1)
-            .and_then(|rest| rest.lines().next())
-            .expect("the output has a replay command");
-        let replayed = Command::new(env!("CARGO_BIN_EXE_gregor"))
-            .args(["sim", "replay", token])
-            .current_dir("/")
-            .env_clear()
-            .env("TZ", "Pacific/Chatham")
-            .output()
-            .expect("the binary runs");
-        assert_eq!(replayed.status.code(), Some(1));
-        assert!(text(&replayed.stdout).contains("Bug in gregor: acknowledged_is_replicated"), "{replayed:?}");
-    }
-
-    #[test]
-    fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
-        let temporary = TestDir::new();
-        let path: &str = &temporary.path("pinned.toml");
-        let pins = "pins = ['ack-before-replication', 'ack-after-stepdown']";
-        let rest = "duration = '1s'\n[[topic]]\nname = 'orders'\n[[workload]]\nkind = 'produce'\ntopic = 'orders'\n";
-        let scenario = format!("title = 'No leader steps down'\n{pins}\n{rest}");
-        std::fs::write(path, &scenario).unwrap();
-        let out = gregor(&["sim", "repin", path, "--from", "2", "--seeds", "2"]);
-        let output = text(&out.stdout);
-        assert_eq!(out.status.code(), Some(1), "{output}");
-        assert!(output.contains("1 ok, 0 repinned, 1 not repaired"), "{output}");
-        assert!(output.contains("none of 3 seeds catches ack-after-stepdown"), "{output}");
-        assert!(output.contains("pinned.toml --from 4"), "{output}");
-        assert_eq!(std::fs::read_to_string(path).unwrap(), scenario);
-    }
-
-    #[test]
-    fn guided_search_is_independent_of_job_count() {
-        let search = |jobs: &str| {
-            let temporary = TestDir::new();
-            // One round of seeds, followed by a round with two guided runs.
-            let out = Command::new(env!("CARGO_BIN_EXE_gregor"))
-                .args(["sim", "sweep", "--from", "59", "--seeds", "10", "--guided", "--round", "6", "--hashes"])
-                .args(["--jobs", jobs])
-                .current_dir(&temporary.0)
-                .output()
-                .expect("the binary runs");
-            let output = text(&out.stdout);
-            assert!(out.status.success(), "{output}");
-            output
-        };
-        let hashes =
-            |output: &str| output.lines().filter(|line| line.contains('@')).map(str::to_owned).collect::<Vec<_>>();
-        let (output, again) = std::thread::scope(|scope| {
-            let on_two_cores = scope.spawn(|| search("2"));
-            (search("1"), on_two_cores.join().expect("the search passes"))
-        });
-        let found = hashes(&output);
-        assert_eq!(found, hashes(&again));
-        assert!(found.len() == 10 && found.iter().any(|line| line.contains("guided-")), "{found:?}");
-        assert!(output.contains(" kill="), "the summary counts the faults: {output}");
-    }
-}
-
-#[cfg(feature = "simulation")]
-#[test]
-fn simulator_rejects_caller_with_other_code_version() {
-    let list = |version| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
-        command.args(["sim", "list"]).env("GREGOR_CALLER_CODE_VERSION", version).output().expect("the binary runs")
-    };
-    assert!(list(code_version::CODE_VERSION).status.success());
-    let rejected = list("0");
-    assert_eq!(rejected.status.code(), Some(2));
-    assert!(text(&rejected.stderr).contains("gregor has code version 0"), "{}", text(&rejected.stderr));
 }

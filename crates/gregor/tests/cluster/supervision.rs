@@ -126,7 +126,6 @@ fn test_command_survives_faults_of_cluster_commands() {
     assert_eq!(kept.path().read_dir().unwrap().count(), 0);
 }
 
-#[cfg(feature = "simulation")]
 #[test]
 fn test_command_fails_and_keeps_logs_when_step_of_scenario_does_not_happen() {
     let folder = TempDir::new().unwrap();

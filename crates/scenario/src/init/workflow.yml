@@ -31,13 +31,13 @@ jobs:
       - id: cache
         uses: actions/cache@v4
         with:
-          path: .gregor/target/debug/gregor
+          path: .gregor/target/debug/gregor-sim
           key: gregor-${{ runner.os }}-${{ steps.source.outputs.commit }}
       - name: Build gregor
         if: steps.cache.outputs.cache-hit != 'true'
         run: make -C .gregor build
       - name: Run the scenarios
-        run: .gregor/target/debug/gregor sim run scenarios --junit scenarios.xml --summary "$GITHUB_STEP_SUMMARY"
+        run: .gregor/target/debug/gregor-sim sim run scenarios --junit scenarios.xml --summary "$GITHUB_STEP_SUMMARY"
       # Each failed run has a directory with a report.html, which `gregor sim replay` repeats on any machine.
       - name: Upload the failed runs
         if: failure()

@@ -2,7 +2,7 @@
 //! what its namesake in `sim/src/world/faults` does.
 
 use super::{TICK, timeline::TimelinePlayer};
-use crate::output::comma_list;
+use cli::output::comma_list;
 use runtime::{task, time};
 use sim::scenario::{PartitionView, TimelineStep, fault::TargetKind};
 use std::time::Duration;

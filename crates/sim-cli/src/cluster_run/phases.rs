@@ -6,7 +6,7 @@ use super::{
     nodes::Nodes,
     timeline::{TimelinePlayer, TimelineResult},
 };
-use crate::output::{CliError, OutputFormat};
+use cli::output::{CliError, OutputFormat};
 use client::PartitionName;
 use runtime::{sync, task, time};
 use sim::{

@@ -202,7 +202,7 @@ impl TimelinePlayer {
 
     /// Counts and prints the start of a fault on these nodes.
     pub(super) fn record_fault(&self, name: &str, nodes: &[i32], detail: &str) {
-        self.announce(name, nodes.len(), &format!("{name} {}{detail}", crate::output::comma_list(nodes)));
+        self.announce(name, nodes.len(), &format!("{name} {}{detail}", cli::output::comma_list(nodes)));
     }
 
     fn announce(&self, name: &str, count: usize, description: &str) {

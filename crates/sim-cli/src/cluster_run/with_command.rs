@@ -1,7 +1,7 @@
 //! `gregor test --scenario`: plays a timeline whose only client is the user's command.
 
 use super::{EventLog, limits, load, monitor::ClusterMonitor, nodes::Nodes, phases, timeline::TimelinePlayer};
-use crate::output::{CliError, OutputFormat};
+use cli::output::{CliError, OutputFormat};
 use runtime::{sync, task, time};
 use sim::scenario::{Scenario, ScenarioFile, Variant};
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use super::{
     phases::{self, LocalClients},
     timeline::{TimelinePlayer, TimelineResult},
 };
-use crate::output::{CliError, OutputFormat};
+use cli::output::{CliError, OutputFormat};
 use runtime::{sync, task, time};
 use service::{Harness, Host};
 use sim::{

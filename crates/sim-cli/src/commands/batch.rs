@@ -4,15 +4,17 @@
 use super::{
     EXIT_COVERAGE_MISSED, EXIT_INTERNAL_ERROR, EXIT_NOT_DETERMINISTIC,
     batch_report::{BatchReport, FinishedRun},
-    folder::{self, OutputFile},
-    junit, parallel, results,
+    cli_error, junit,
+    output_file::OutputFile,
+    parallel, results,
     runner::{self, RunCounter},
-    selection::SelectedScenario,
-    services,
 };
-use crate::output::{self, CliError, OutputFormat, Progress};
+use crate::progress::Progress;
+use cli::output::{self, CliError, OutputFormat};
 use runtime::{task::block_on_real, time};
+use service::jobs;
 use sim::{
+    batch::{folder, selection::SelectedScenario},
     run::FailureKind,
     search::{
         coverage::{self, Coverage},
@@ -141,31 +143,11 @@ impl BatchArgs {
         let plan = JobPlan { twice: self.twice, deadline: spec.deadline, ..JobPlan::new(jobs, parallel(self.jobs)) };
         self.run_and_report(spec, |on_result| {
             let mut all = block_on_real(driver::execute(plan, |_, done| on_result(done)))?;
-            all.extend(block_on_real(self.run_services(with_services, on_result))?);
+            all.extend(
+                block_on_real(jobs::run_in_turn(with_services, &self.out, self.twice, on_result)).map_err(cli_error)?,
+            );
             Ok(all)
         })
-    }
-
-    /// Runs one job at a time, because a service may have a fixed port or a database. The first run of each job that
-    /// fails gets a directory. An earlier one is kept, because nothing may repeat its recording.
-    async fn run_services(
-        &self,
-        jobs: Vec<SimJob>,
-        on_result: &mut dyn FnMut(&JobResult),
-    ) -> Result<Vec<JobResult>, CliError> {
-        let mut all: Vec<JobResult> = Vec::new();
-        for job in jobs {
-            let earlier = || all.iter().filter(|done| done.job.source == job.source);
-            if earlier().any(|done| services::is_unusable(&done.outcome)) {
-                continue;
-            }
-            let has_folder = earlier().any(|done| done.job == job && done.has_failed());
-            let path = (!has_folder).then(|| folder::free_path(&self.out, &job, |_| false));
-            let done = services::run_in_child(job, path.as_deref(), self.twice).await?;
-            on_result(&done);
-            all.push(done);
-        }
-        Ok(all)
     }
 
     /// Like [`Self::run_jobs`], but `execute` runs the jobs and reports each result through its callback.
@@ -194,7 +176,7 @@ impl BatchArgs {
         if let Err(error) = self.record_failures(&mut report) {
             eprintln!("warning: {error}");
         }
-        spec.scenarios.iter().try_for_each(SelectedScenario::check_unchanged)?;
+        spec.scenarios.iter().try_for_each(SelectedScenario::check_unchanged).map_err(cli_error)?;
         report.seconds = started_at.elapsed().as_secs_f64();
         let coverage = spec.checks_coverage.then(|| Coverage::of(report.runs.iter().map(|run| &run.done.outcome)));
         let (count, required) = (report.runs.len(), spec.total.unwrap_or(1));
@@ -245,7 +227,7 @@ impl BatchArgs {
     /// nondeterministic job, also finds the first event that differs.
     fn record_failures(&self, report: &mut BatchReport<'_>) -> Result<(), CliError> {
         let rerun = report.runs.iter().filter(|run| !run.has_service()).map(|run| &run.done.job);
-        report.earlier_folders = folder::remove_superseded(&self.out, rerun)?;
+        report.earlier_folders = folder::remove_superseded(&self.out, rerun).map_err(cli_error)?;
         let mut folders = BTreeMap::<SimJob, PathBuf>::new();
         for job in worth_recording(report) {
             let path = folder::free_path(&self.out, job, |path| folders.values().any(|taken| taken == path));
@@ -302,7 +284,7 @@ fn worth_recording<'a>(report: &'a BatchReport<'_>) -> Vec<&'a SimJob> {
 
 /// Returns the exit code that the runs themselves give.
 pub fn exit_code(runs: &[FinishedRun<'_>]) -> u8 {
-    if runs.iter().any(|run| services::is_unusable(&run.done.outcome)) {
+    if runs.iter().any(|run| jobs::is_unusable(&run.done.outcome)) {
         CliError::usage("").code
     } else if runs.iter().any(|run| driver::process_failure(&run.done.outcome).is_some()) {
         EXIT_INTERNAL_ERROR

@@ -1,12 +1,9 @@
 //! Pure. The results of `gregor sim run` and `gregor sim sweep` as text, Markdown and JSON.
 
-use super::{
-    folder,
-    results::{self, OutcomeTable, counted, escape_markdown, wrap},
-    selection::SelectedScenario,
-};
+use super::results::{self, OutcomeTable, counted, escape_markdown, wrap};
 use serde_json::{Value, json};
 use sim::{
+    batch::{self, folder, selection::SelectedScenario},
     external::ServiceSummary,
     scenario::fault,
     search::{
@@ -92,7 +89,7 @@ impl FinishedRun<'_> {
 
     /// Returns the command that replays the run. A run with a service needs its directory for that.
     pub fn replay_command(&self) -> Option<String> {
-        Some(format!("gregor sim replay {}", folder::quoted(&self.replay()?)))
+        Some(format!("gregor sim replay {}", results::quoted(&self.replay()?)))
     }
 
     /// Returns the run as an element of `results`.
@@ -220,7 +217,7 @@ impl<'a> BatchReport<'a> {
             let label = name.into_iter().chain(runs[0].variant()).collect::<Vec<_>>().join(" ");
             let has = |status: &&str| runs.iter().any(|run| run.status() == *status);
             let status = [results::BUG, results::ERROR, results::FAIL].into_iter().find(has).unwrap_or(results::OK);
-            (label, results::worst(runs.iter().map(|run| run.done.outcome.outcomes)), status)
+            (label, batch::worst(runs.iter().map(|run| run.done.outcome.outcomes)), status)
         };
         let is_aggregated = self.is_aggregated();
         let groups: Vec<_> = if is_aggregated { self.variants().collect() } else { self.runs.chunks(1).collect() };
@@ -413,6 +410,7 @@ pub(super) mod tests {
     use super::*;
     use history::outcomes::Outcomes;
     use sim::{
+        batch::{self, folder, selection::SelectedScenario},
         run::{FailureKind, RunFailure, RunOutcome},
         scenario::Scenario,
         search::token::SimJob,

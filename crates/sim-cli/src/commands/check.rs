@@ -1,22 +1,26 @@
 //! `gregor sim check`: runs the standard failures with a user's properties files, and shows what each costs.
 
 use super::{
-    folder::{self, OutputFile},
+    cli_error,
+    output_file::OutputFile,
     results::{self, OutcomeTable},
-    runner,
+    runner::RunCounter,
 };
-use crate::output::{self, CliError, OutputFormat};
+use cli::output::{self, CliError, OutputFormat};
 use history::outcomes::{OutcomeName, Outcomes};
 use runtime::task::block_on_real;
 use serde_json::{Value, json};
 use sim::{
+    batch::{
+        check::{self, CheckedFailure},
+        folder,
+    },
     loading,
-    run::{FailureKind, Finding, RunOutcome},
     scenario::{
         Defaults, Scenario, ScenarioError,
         standard::{self, ClusterShape, ConfigPaths, RACKS_MAX, StandardFailure, StatedShape},
     },
-    search::driver,
+    search::driver::{self, JobProgress},
 };
 use std::{
     cmp::Reverse,
@@ -29,8 +33,6 @@ use std::{
 /// The outcomes whose causes are printed under the table.
 const EXPLAINED: [OutcomeName; 5] =
     [OutcomeName::Lost, OutcomeName::Duplicated, OutcomeName::Reordered, OutcomeName::Skipped, OutcomeName::Offline];
-/// The directory for the scenario of a run that failed.
-const FAILED_RUNS: &str = "gregor-runs";
 
 const HELP: &str = "\
 Failures (each lasts longer than the timeouts that could end its outage):
@@ -118,7 +120,7 @@ impl CheckArgs {
         let summary = self.summary.as_deref().map(OutputFile::append).transpose()?;
         let failures = standard::failures(&base);
         self.check_can_save(&failures)?;
-        notes.iter().for_each(|note| eprint!("{}", results::wrap(&format!("note: {note}"), "")));
+        eprint!("{}", results::notes(&notes));
         let mut assumptions = standard::assumptions(&base).to_vec();
         if self.seeds > 1 {
             assumptions.push(("seeds", format!("each value is the worst of {} runs", self.seeds)));
@@ -128,9 +130,9 @@ impl CheckArgs {
             println!();
         }
         let seeds: Vec<u64> = (1..=self.seeds).collect();
-        let rows = execute(failures, &seeds, super::parallel(self.jobs))?;
+        let rows = self.execute(failures, &seeds)?;
         for row in &rows {
-            row.keep_failed_scenario()?;
+            row.keep_failed_scenario().map_err(cli_error)?;
         }
         let saved = self.save.as_deref().map(|folder| self.save(folder, &rows, &seeds)).transpose()?;
         match self.output {
@@ -145,6 +147,14 @@ impl CheckArgs {
             true => super::EXIT_INTERNAL_ERROR,
             false => u8::from(rows.iter().any(|row| row.failed_run().is_some())),
         }))
+    }
+
+    fn execute(&self, failures: Vec<StandardFailure>, seeds: &[u64]) -> Result<Vec<CheckedFailure>, CliError> {
+        let total = failures.iter().filter(|failure| failure.scenario.is_ok()).count() * seeds.len();
+        let counter = RunCounter::start("check", Some(total), None);
+        // A missed expectation is the very result that the user is after.
+        let show = |progress: &JobProgress| counter.update(&JobProgress { failed: 0, ..*progress });
+        block_on_real(check::run(failures, seeds, super::parallel(self.jobs), &show)).map_err(cli_error)
     }
 
     fn check_can_save(&self, failures: &[StandardFailure]) -> Result<(), CliError> {
@@ -163,7 +173,7 @@ impl CheckArgs {
     }
 
     /// Writes the scenario of each row that has outcomes. Returns a sentence that says so.
-    fn save(&self, folder: &Path, rows: &[Row], seeds: &[u64]) -> Result<String, CliError> {
+    fn save(&self, folder: &Path, rows: &[CheckedFailure], seeds: &[u64]) -> Result<String, CliError> {
         let base = resolved(folder)?;
         let from_folder = |path: &Option<String>| -> Result<_, CliError> {
             let Some(path) = path.as_deref().map(Path::new) else { return Ok(None) };
@@ -179,7 +189,7 @@ impl CheckArgs {
         for row in rows.iter().filter(|row| row.failed_run().is_none()) {
             let Ok(scenario) = &row.failure.scenario else { continue };
             let text = standard::saved_text(scenario, paths, seeds, &row.worst());
-            block_on_real(folder::write(&saved_path(folder, &row.failure), text.as_bytes()))?;
+            block_on_real(folder::write(&saved_path(folder, &row.failure), text.as_bytes())).map_err(cli_error)?;
             count += 1;
         }
         let scenarios = results::counted(count, "scenario");
@@ -225,107 +235,44 @@ fn resolved(path: &Path) -> io::Result<PathBuf> {
     Ok(existing.canonicalize()?.components().chain(absolute.components().skip(existing.components().count())).collect())
 }
 
-/// A standard failure and its runs, each with its seed. It has none if it does not apply.
-struct Row {
-    failure: StandardFailure,
-    runs: Vec<(u64, RunOutcome)>,
+/// Returns the words at the end of the row.
+fn remark(row: &CheckedFailure) -> String {
+    if let Some((_, outcome)) = row.failed_run() {
+        return results::status(outcome.failure.as_ref()).into();
+    }
+    match [OutcomeName::WriteOutage, OutcomeName::ReadOutage].map(|outage| row.lasts_until_fault_ends(outage)) {
+        [true, _] => "no writes until the fault ends".into(),
+        [false, true] => "no reads until the fault ends".into(),
+        [false, false] => String::new(),
+    }
 }
 
-fn execute(failures: Vec<StandardFailure>, seeds: &[u64], parallel: usize) -> Result<Vec<Row>, CliError> {
-    let mut seeded = Vec::new();
-    for scenario in failures.iter().filter_map(|failure| failure.scenario.as_ref().ok()) {
-        seeded.extend(seeds.iter().map(|seed| Scenario { seeds: vec![*seed], ..scenario.clone() }));
-    }
-    let mut outcomes = runner::run_scenarios("check", &seeded, parallel)?.into_iter();
-    let row = |failure: StandardFailure| {
-        let seeds = if failure.scenario.is_ok() { seeds } else { &[] };
-        Row { failure, runs: seeds.iter().copied().zip(&mut outcomes).collect() }
+/// Returns the heading and the paragraphs under the table, if the row needs an explanation.
+fn explanation(row: &CheckedFailure, with_outage: bool) -> Option<(String, Vec<String>)> {
+    let title = &row.failure.scenario.as_ref().ok()?.title;
+    let paragraphs: Vec<String> = match row.failed_run() {
+        Some((_, outcome)) => {
+            vec![results::verdict(outcome), format!("To repeat it: gregor sim run {}", row.failed_path().display())]
+        }
+        None => {
+            let names = EXPLAINED.into_iter().chain(with_outage.then_some(OutcomeName::WriteOutage));
+            names.flat_map(|name| row.findings(name)).map(results::paragraph).collect()
+        }
     };
-    Ok(failures.into_iter().map(row).collect())
+    (!paragraphs.is_empty()).then(|| (format!("{}: {title}.", row.failure.name), paragraphs))
 }
 
-impl Row {
-    fn worst(&self) -> Outcomes {
-        results::worst(self.runs.iter().map(|(_, outcome)| outcome.outcomes))
-    }
-
-    /// Returns the first run whose outcomes mean nothing, because gregor has a bug or a step did not happen.
-    fn failed_run(&self) -> Option<&(u64, RunOutcome)> {
-        let has_failed = |run: &RunOutcome| run.failure.as_ref().is_some_and(|it| it.kind != FailureKind::Expectation);
-        self.runs.iter().find(|(_, outcome)| has_failed(outcome))
-    }
-
-    fn failed_path(&self) -> PathBuf {
-        Path::new(FAILED_RUNS).join(format!("check-{}.toml", self.failure.name))
-    }
-
-    fn keep_failed_scenario(&self) -> Result<(), CliError> {
-        let (Ok(scenario), Some((seed, _))) = (&self.failure.scenario, self.failed_run()) else { return Ok(()) };
-        let text = Scenario { seeds: vec![*seed], ..scenario.clone() }.to_toml();
-        block_on_real(folder::write(&self.failed_path(), text.as_bytes()))
-    }
-
-    /// Returns the findings on an outcome, from the run in which it is worst.
-    fn findings(&self, name: OutcomeName) -> impl Iterator<Item = &Finding> {
-        let worst = self.runs.iter().rev().max_by_key(|(_, outcome)| outcome.outcomes.get(name));
-        worst.into_iter().flat_map(|(_, outcome)| &outcome.findings).filter(move |finding| finding.outcome == name)
-    }
-
-    fn lasts_until_fault_ends(&self, outage: OutcomeName) -> bool {
-        let Ok(scenario) = &self.failure.scenario else { return false };
-        self.findings(outage)
-            .any(|found| standard::lasts_until_fault_ends(scenario, found.from_seconds, found.at_seconds))
-    }
-
-    /// Returns the words at the end of the row.
-    fn remark(&self) -> String {
-        if let Some((_, outcome)) = self.failed_run() {
-            return results::status(outcome.failure.as_ref()).into();
-        }
-        match [OutcomeName::WriteOutage, OutcomeName::ReadOutage].map(|outage| self.lasts_until_fault_ends(outage)) {
-            [true, _] => "no writes until the fault ends".into(),
-            [false, true] => "no reads until the fault ends".into(),
-            [false, false] => String::new(),
-        }
-    }
-
-    /// Returns the time from the start of the first fault to the end of the last, if the steps state it.
-    fn fault_seconds(&self) -> Option<u64> {
-        let steps = &self.failure.scenario.as_ref().ok()?.timeline;
-        let end = steps.iter().filter_map(|step| Some(step.at?.0 + step.duration?.0)).max()?;
-        Some((end - steps.first()?.at?.0).as_secs())
-    }
-
-    /// Returns the heading and the paragraphs under the table, if the row needs an explanation.
-    fn explanation(&self, with_outage: bool) -> Option<(String, Vec<String>)> {
-        let title = &self.failure.scenario.as_ref().ok()?.title;
-        let paragraphs: Vec<String> = match self.failed_run() {
-            Some((_, outcome)) => {
-                vec![
-                    results::verdict(outcome),
-                    format!("To repeat it: gregor sim run {}", self.failed_path().display()),
-                ]
-            }
-            None => {
-                let names = EXPLAINED.into_iter().chain(with_outage.then_some(OutcomeName::WriteOutage));
-                names.flat_map(|name| self.findings(name)).map(results::paragraph).collect()
-            }
-        };
-        (!paragraphs.is_empty()).then(|| (format!("{}: {title}.", self.failure.name), paragraphs))
-    }
-}
-
-fn table(rows: &[Row]) -> OutcomeTable {
-    let rows: Vec<&Row> = rows.iter().filter(|row| row.failure.scenario.is_ok()).collect();
-    let remarks: Vec<String> = rows.iter().map(|row| row.remark()).collect();
-    let shown = |row: &Row| Outcomes { leader_changes: None, ..row.worst() };
+fn table(rows: &[CheckedFailure]) -> OutcomeTable {
+    let rows: Vec<&CheckedFailure> = rows.iter().filter(|row| row.failure.scenario.is_ok()).collect();
+    let remarks: Vec<String> = rows.iter().map(|row| remark(row)).collect();
+    let shown = |row: &CheckedFailure| Outcomes { leader_changes: None, ..row.worst() };
     let cells = rows.iter().zip(&remarks).map(|(row, remark)| (row.failure.name.into(), shown(row), remark.as_str()));
-    let length = |row: &&Row| row.fault_seconds().map_or("-".into(), |seconds| format!("{seconds} s"));
+    let length = |row: &&CheckedFailure| row.fault_seconds().map_or("-".into(), |seconds| format!("{seconds} s"));
     OutcomeTable::new("FAILURE", &cells.collect::<Vec<_>>()).with_column("LASTS", rows.iter().map(length).collect())
 }
 
 /// Returns a line for each reason for which failures did not run.
-fn not_run(rows: &[Row]) -> Vec<String> {
+fn not_run(rows: &[CheckedFailure]) -> Vec<String> {
     let mut names: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
     for StandardFailure { name, scenario } in rows.iter().map(|row| &row.failure) {
         if let Err(reason) = scenario {
@@ -337,14 +284,14 @@ fn not_run(rows: &[Row]) -> Vec<String> {
 
 /// Returns the heading and the paragraphs of each row that needs an explanation. Of the write outages that end while
 /// their fault lasts, the longest is explained, because a timeout decides it.
-fn explanations(rows: &[Row]) -> Vec<(String, Vec<String>)> {
-    let ends_early = |row: &&Row| !row.lasts_until_fault_ends(OutcomeName::WriteOutage);
+fn explanations(rows: &[CheckedFailure]) -> Vec<(String, Vec<String>)> {
+    let ends_early = |row: &&CheckedFailure| !row.lasts_until_fault_ends(OutcomeName::WriteOutage);
     let longest = rows.iter().filter(ends_early).min_by_key(|row| Reverse(row.worst().write_outage_ms));
-    let is_longest = |row: &Row| longest.is_some_and(|longest| longest.failure.name == row.failure.name);
-    rows.iter().filter_map(|row| row.explanation(is_longest(row))).collect()
+    let is_longest = |row: &CheckedFailure| longest.is_some_and(|longest| longest.failure.name == row.failure.name);
+    rows.iter().filter_map(|row| explanation(row, is_longest(row))).collect()
 }
 
-fn text(rows: &[Row], saved: Option<&str>) -> String {
+fn text(rows: &[CheckedFailure], saved: Option<&str>) -> String {
     let mut text = table(rows).text();
     text.extend(not_run(rows).iter().map(|line| results::wrap(line, "")));
     for (heading, paragraphs) in explanations(rows) {
@@ -355,7 +302,7 @@ fn text(rows: &[Row], saved: Option<&str>) -> String {
     text
 }
 
-fn markdown(assumptions: &[(&str, String)], rows: &[Row]) -> String {
+fn markdown(assumptions: &[(&str, String)], rows: &[CheckedFailure]) -> String {
     let mut text = "## What each failure costs\n\n".to_owned();
     text.extend(assumptions.iter().map(|(label, line)| format!("- **{label}:** {line}\n")));
     text += &format!("\n{}", table(rows).markdown());
@@ -367,7 +314,7 @@ fn markdown(assumptions: &[(&str, String)], rows: &[Row]) -> String {
 }
 
 /// Returns one entry for each run, with the fields of `gregor sim run`, and the failures that did not run.
-fn to_json(assumptions: &[(&str, String)], notes: &[String], rows: &[Row]) -> Value {
+fn to_json(assumptions: &[(&str, String)], notes: &[String], rows: &[CheckedFailure]) -> Value {
     let (mut runs, mut not_run) = (Vec::new(), Vec::new());
     for row in rows {
         let name = row.failure.name;

@@ -1,11 +1,7 @@
 //! `gregor sim init`: writes a first scenario and a CI job, optionally from a running gregor or Kafka.
 
-use super::{folder, results};
-use crate::{
-    commands::{ADMIN_TIMEOUT, BootstrapArgs},
-    output::CliError,
-    session::{Dependency, Session},
-};
+use super::{cli_error, results};
+use cli::{ADMIN_TIMEOUT, BootstrapArgs, Dependency, Session, output::CliError};
 use client::{
     admin::{ConfigEntry, ConfigResource},
     cluster::Cluster,
@@ -17,6 +13,7 @@ use protocol::messages::{
 };
 use runtime::task::block_on_real;
 use sim::{
+    batch::folder,
     loading,
     scenario::{
         init::{self, DIRECTORY, ObservedCluster, ObservedTopic, SCHEMA_FILE},
@@ -58,7 +55,7 @@ impl InitArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let root = self.folder.unwrap_or_default();
         let scenarios = root.join(DIRECTORY);
-        let connects = self.connection.bootstrap.is_some() || self.connection.command_config.is_some();
+        let connects = self.connection.names_cluster();
         let path = scenarios.join(if connects { "cluster.toml" } else { "example.toml" });
         if exists(&path) {
             return Err(CliError::usage(format!("{} exists: rename it, or give another directory", path.display())));
@@ -79,7 +76,7 @@ impl InitArgs {
         for (path, text, about) in files {
             let (verb, about) = if exists(&path) { ("kept ", "exists already") } else { ("wrote", about) };
             if !exists(&path) {
-                block_on_real(folder::write(&path, text.as_bytes()))?;
+                block_on_real(folder::write(&path, text.as_bytes())).map_err(cli_error)?;
             }
             println!("{verb} {:width$}  {about}", path.display().to_string());
         }

@@ -1,14 +1,15 @@
 //! `gregor sim pin`: saves a run as a scenario file, which `gregor sim run` then repeats.
 
-use super::{
-    EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, folder, parallel, replay::RunLocator, results, runner, services,
-};
-use crate::output::CliError;
+use super::{EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, cli_error, parallel, replay::RunLocator, results, runner};
+use cli::output::CliError;
 use runtime::task::block_on_real;
-use sim::search::{
-    driver::{self, JobPlan},
-    repin,
-    token::SimJob,
+use sim::{
+    batch::folder,
+    search::{
+        driver::{self, JobPlan},
+        repin,
+        token::SimJob,
+    },
 };
 use std::{
     path::{Path, PathBuf},
@@ -54,7 +55,8 @@ fn file_stem(text: &str) -> Result<String, String> {
 impl PinArgs {
     /// Repeats the run, saves its scenario, and says whether that passes. A run with a mutant must catch it.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let is_builtin = self.dir.is_none() && Path::new(REGRESSIONS).is_dir() && Path::new("sim/build.rs").is_file();
+        let is_builtin =
+            self.dir.is_none() && Path::new(REGRESSIONS).is_dir() && Path::new("crates/simulator/build.rs").is_file();
         let parent = self.dir.unwrap_or_else(|| if is_builtin { REGRESSIONS } else { SCENARIOS }.into());
         let path = parent.join(format!("{}.toml", self.name));
         if path.exists() && !self.force {
@@ -70,7 +72,7 @@ impl PinArgs {
             let message = format!("not saved: the run did not finish: {}", failure.what);
             return Err(CliError { message, code: EXIT_INTERNAL_ERROR });
         }
-        if services::is_unusable(&ran[0].outcome) {
+        if service::jobs::is_unusable(&ran[0].outcome) {
             return Err(CliError::usage(format!("not saved. {}", ran[0].outcome.verdict())));
         }
         if ran.get(1).is_some_and(|mutated| repin::catching_failure(&mutated.outcome).is_none()) {
@@ -79,9 +81,9 @@ impl PinArgs {
         }
         let scenario = folder::with_run(run.variant.scenario.clone(), &run.job);
         let text = format!("# Pinned from {}.\n{}", run.describe(), scenario.to_toml());
-        block_on_real(folder::write(&path, text.as_bytes()))?;
+        block_on_real(folder::write(&path, text.as_bytes())).map_err(cli_error)?;
         println!("saved {}", path.display());
-        let command = format!("`gregor sim run {}`", folder::quoted(&parent.to_string_lossy()));
+        let command = format!("`gregor sim run {}`", results::quoted(&parent.to_string_lossy()));
         let outcome = &ran[0].outcome;
         let prospect = match (&outcome.failure, &run.job.mutant) {
             (Some(_), _) => format!("{} {command} fails in CI until that is fixed.", outcome.verdict()),

@@ -1,14 +1,15 @@
 //! `gregor sim repin`: finds new seeds for the scenarios that no longer catch their pinned mutants.
 
-use super::{folder, hexadecimal, parallel};
-use crate::output::{CliError, Progress};
+use super::{hexadecimal, parallel};
+use crate::progress::Progress;
+use cli::output::CliError;
 use runtime::{task::block_on_real, time};
 use sim::{
-    loading,
+    batch::{folder, pins},
     scenario::TimeSpan,
     search::{
         driver::{self, JobPlan},
-        repin::{self, PinFinding, PinSearch, RepinScheduler, SeedVerdict},
+        repin::{PinFinding, PinSearch, RepinScheduler, SeedVerdict},
         token::{ReplayToken, SimJob},
     },
 };
@@ -66,7 +67,7 @@ impl RepinArgs {
         driver::for_each_result(JobPlan::new(jobs, parallel(self.jobs)), async |progress, done| {
             let finding = scheduler.borrow_mut().record(&done.job, &done.outcome);
             if let Some(PinFinding { job, verdict: SeedVerdict::Repairs, .. }) = &finding {
-                save_seed(job).await.map_err(|error| std::io::Error::other(error.to_string()))?;
+                pins::save_seed(job).await.map_err(|error| std::io::Error::other(error.to_string()))?;
             }
             let scheduler = scheduler.borrow();
             let (decided, all) = (scheduler.pins().iter().filter(|pin| pin.verdict.is_some()), scheduler.pins().len());
@@ -108,13 +109,6 @@ fn select_files(names: &[String]) -> Result<BTreeSet<String>, CliError> {
         selected.extend(paths.into_iter().cloned());
     }
     Ok(selected)
-}
-
-/// Adds a job's seed to its scenario file. The write is atomic, because other runs may be reading the file.
-async fn save_seed(job: &SimJob) -> Result<(), CliError> {
-    let text = loading::read_text(Path::new(&job.source)).map_err(CliError::new)?;
-    let text = repin::with_seed(&text, job.seed).map_err(CliError::new)?;
-    folder::write(Path::new(&job.source), text.as_bytes()).await
 }
 
 fn describe(PinFinding { mut job, verdict, failure }: PinFinding) -> String {

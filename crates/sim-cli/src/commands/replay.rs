@@ -1,15 +1,18 @@
 //! `gregor sim replay`, and the arguments with which it, `shrink` and `pin` name one run.
 
-use super::{EXIT_NOT_DETERMINISTIC, folder, results, seed_number, selection::ScenarioSelection, services};
-use crate::output::{CliError, Progress};
+use super::{EXIT_NOT_DETERMINISTIC, cli_error, results, seed_number};
+use crate::progress::Progress;
+use cli::output::CliError;
+use service::jobs;
 use sim::{
-    mutants,
+    batch::{folder, selection::ScenarioSelection},
+    built_in, mutants,
     report::summary::RunSummary,
     run::{RunFailure, RunOptions},
     scenario::{TimeSpan, Variant},
     search::{
         driver,
-        token::{self, CODE_VERSION, ReplayToken, SimJob},
+        token::{self, ReplayToken, SimJob},
     },
 };
 use std::{
@@ -61,14 +64,15 @@ impl RunLocator {
             let message = format!("{} has its own seed and variant: remove --seed and --variant", self.run);
             return Err(CliError::usage(message));
         }
-        if code_version != CODE_VERSION {
-            eprintln!("warning: the run is from build {code_version} and this is build {CODE_VERSION}: it may differ");
+        let own = built_in::code_version();
+        if code_version != own {
+            eprintln!("warning: the run is from build {code_version} and this is build {own}: it may differ");
         }
-        Ok(LocatedRun { has_changed: run.has_changed || code_version != CODE_VERSION, ..run })
+        Ok(LocatedRun { has_changed: run.has_changed || code_version != own, ..run })
     }
 
     fn job_of_scenario(&self) -> Result<SimJob, CliError> {
-        let selection = ScenarioSelection::load(std::slice::from_ref(&self.run), false)?;
+        let selection = ScenarioSelection::load(std::slice::from_ref(&self.run), false).map_err(cli_error)?;
         let names: Vec<&str> = selection.scenarios.iter().filter_map(|one| one.variant.as_deref()).collect();
         let index = match &self.variant {
             None => 0,
@@ -81,7 +85,7 @@ impl RunLocator {
                 )?
             }
         };
-        selection.print_notes();
+        eprint!("{}", results::notes(&selection.notes));
         if self.variant.is_none() && names.len() > 1 {
             eprintln!("note: this is the first of {} variants; --variant selects another", names.len());
         }
@@ -115,7 +119,7 @@ impl LocatedRun {
 
 /// Returns the run in a directory, and the code version that ran it.
 fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
-    let summary = folder::read_summary(path)?;
+    let summary = folder::read_summary(path).map_err(cli_error)?;
     let file = path.join(folder::SCENARIO);
     let source = folder::relative(&file).to_string_lossy().into_owned();
     let mut run = LocatedRun::of(SimJob { source, seed: summary.seed, mutant: summary.mutant.clone() })?;
@@ -132,7 +136,7 @@ fn from_directory(path: &Path) -> Result<(LocatedRun, String), CliError> {
 /// Returns the run of a replay token, and the code version that ran it.
 fn from_token(text: &str) -> Result<(LocatedRun, String), CliError> {
     let mut token = ReplayToken::parse(text).map_err(|_| {
-        let example = format!("swarm:5bd1e9@{CODE_VERSION}");
+        let example = format!("swarm:5bd1e9@{}", built_in::code_version());
         CliError::usage(format!("'{text}' is not a run: write a run directory, a scenario, or a token like {example}"))
     })?;
     token.job.source = folder::relative(Path::new(&token.job.source)).to_string_lossy().into_owned();
@@ -173,9 +177,14 @@ impl ReplayArgs {
         if let Some(file) = self.out.as_deref().and_then(folder::file_at_risk) {
             return Err(CliError::usage(format!("--out would overwrite {}: write another directory", file.display())));
         }
-        let recording = run.variant.scenario.service().map(|_| services::read_recording(&self.run.run)).transpose()?;
+        let recording = run
+            .variant
+            .scenario
+            .service()
+            .map(|_| jobs::read_recording(&self.run.run).map_err(cli_error))
+            .transpose()?;
         if recording.is_some() && run.is_edited {
-            let file = folder::quoted(&format!("{}/{}", self.run.run, folder::SCENARIO));
+            let file = results::quoted(&format!("{}/{}", self.run.run, folder::SCENARIO));
             return Err(CliError::usage(format!(
                 "a recording fits only its own scenario: write `gregor sim run {file}`"
             )));
@@ -208,8 +217,8 @@ impl ReplayArgs {
         }
         println!("\n{} events, hash {}{comparison}", outcome.events, outcome.hash);
         if let Some(path) = &self.out {
-            recording.iter().try_for_each(|recording| services::write_recording(path, recording))?;
-            folder::record(path, &run.source, (&run.job, &run.variant), &outcome)?;
+            recording.iter().try_for_each(|recording| jobs::write_recording(path, recording)).map_err(cli_error)?;
+            folder::record(path, &run.source, (&run.job, &run.variant), &outcome).map_err(cli_error)?;
             println!("report: {}", path.join(folder::REPORT).display());
         }
         let is_leak = other_hash.is_some() && !run.has_changed;

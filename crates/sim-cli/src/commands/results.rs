@@ -112,19 +112,20 @@ pub fn service_explanation(summary: Option<&ServiceSummary>, indent: &str) -> St
     text
 }
 
-/// Returns the worst value of each outcome: the fewest acknowledged records, and the highest value of the others.
-pub fn worst(all: impl Iterator<Item = Outcomes> + Clone) -> Outcomes {
-    let mut worst = Outcomes::default();
-    for name in OutcomeName::ALL {
-        let values = all.clone().filter_map(|outcomes| outcomes.get(name));
-        worst.set(name, if name == OutcomeName::Acknowledged { values.min() } else { values.max() });
-    }
-    worst
-}
-
 /// Returns a count and its noun: `1 run` or `2 runs`.
 pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Returns text as one word for a shell.
+pub fn quoted(text: &str) -> String {
+    let is_plain = text.chars().all(|symbol| symbol.is_alphanumeric() || "-_./:+@=".contains(symbol));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
+}
+
+/// Formats notes on what a run does not use.
+pub fn notes(notes: &[String]) -> String {
+    notes.iter().map(|note| wrap(&format!("note: {note}"), "")).collect()
 }
 
 /// Wraps a paragraph at spaces. Each line starts with `indent` and ends with a newline.
@@ -317,11 +318,5 @@ mod tests {
         let text = outcomes_table("SCENARIO", &[(label.into(), all(700), FAIL)]);
         assert_eq!(text.matches("700").count() + text.matches("0.7 s").count(), OutcomeName::ALL.len(), "{text}");
         assert!(label.split(' ').all(|word| text.contains(word)) && text.contains("ACKED"), "{text}");
-    }
-
-    #[test]
-    fn worst_takes_fewest_acknowledged_and_most_lost() {
-        let worst = worst([all(3), Outcomes::default(), all(5)].into_iter());
-        assert_eq!((worst.acknowledged, worst.lost), (Some(3), Some(5)));
     }
 }

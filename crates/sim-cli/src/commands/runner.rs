@@ -1,17 +1,9 @@
-//! Executes runs in child processes and shows their progress, also for scenarios that exist only in memory.
+//! Shows the progress of runs in child processes.
 
-use crate::output::{CliError, Progress};
-use runtime::{disk::Disk, task::block_on_real, time};
-use sim::{
-    run::RunOutcome,
-    scenario::Scenario,
-    search::{
-        driver::{self, JobPlan, JobProgress, JobResult},
-        token::SimJob,
-    },
-};
-use std::time::Duration;
-use tempfile::TempDir;
+use crate::progress::Progress;
+use runtime::{task::block_on_real, time};
+use sim::search::driver::{self, JobPlan, JobProgress, JobResult};
+use std::{io, time::Duration};
 
 /// A progress line that counts runs, and estimates the remaining time.
 pub struct RunCounter {
@@ -50,45 +42,7 @@ impl RunCounter {
 
 /// Executes a plan with a progress line, and returns the results in the order in which the runs finished. The line
 /// counts no failures, because the caller expects them.
-pub fn execute(label: &str, plan: JobPlan) -> Result<Vec<JobResult>, CliError> {
+pub fn execute(label: &str, plan: JobPlan) -> io::Result<Vec<JobResult>> {
     let counter = RunCounter::start(label, plan.jobs.size_hint().1, plan.deadline);
-    Ok(block_on_real(driver::execute(plan, |progress, _| counter.update(&JobProgress { failed: 0, ..*progress })))?)
-}
-
-/// Runs scenarios that exist only in memory.
-pub struct ScenarioRunner {
-    /// The maximum number of concurrent processes.
-    pub parallel: usize,
-    /// The mutant that each run enables.
-    pub mutant: Option<String>,
-}
-
-impl ScenarioRunner {
-    /// Runs each scenario with its first seed, and calls `on_progress` after each run. Returns the outcomes in order.
-    pub async fn run(
-        &self,
-        scenarios: &[Scenario],
-        mut on_progress: impl FnMut(&JobProgress),
-    ) -> Result<Vec<RunOutcome>, CliError> {
-        let folder = TempDir::with_prefix("gregor-scenarios-")?;
-        let disk = Disk::real(folder.path())?;
-        let mut jobs = Vec::with_capacity(scenarios.len());
-        for (index, scenario) in scenarios.iter().enumerate() {
-            let name = format!("{index:09}.toml");
-            disk.write_atomically(&name, scenario.to_toml().as_bytes()).await?;
-            let source = folder.path().join(name).to_string_lossy().into_owned();
-            jobs.push(SimJob { source, seed: scenario.seeds_or_default()[0], mutant: self.mutant.clone() });
-        }
-        let mut done = driver::execute(JobPlan::new(jobs, self.parallel), |progress, _| on_progress(progress)).await?;
-        done.sort_by(|one, other| one.job.cmp(&other.job));
-        Ok(done.into_iter().map(|done| done.outcome).collect())
-    }
-}
-
-/// Runs each scenario with its first seed, and shows the progress after `label`. Returns the outcomes in order.
-pub fn run_scenarios(label: &str, scenarios: &[Scenario], parallel: usize) -> Result<Vec<RunOutcome>, CliError> {
-    let counter = RunCounter::start(label, Some(scenarios.len()), None);
-    let runner = ScenarioRunner { parallel, mutant: None };
-    // A missed expectation may be the very result that the caller is after.
-    block_on_real(runner.run(scenarios, |progress| counter.update(&JobProgress { failed: 0, ..*progress })))
+    block_on_real(driver::execute(plan, |progress, _| counter.update(&JobProgress { failed: 0, ..*progress })))
 }

@@ -1,7 +1,8 @@
 //! `gregor sim scale`: measures how the controllers' traffic and the failover time grow with the number of brokers.
 
 use super::seed_number;
-use crate::output::{self, CliError, OutputFormat, Progress};
+use crate::progress::Progress;
+use cli::output::{self, CliError, OutputFormat};
 use serde::Serialize;
 use sim::scale::{ClusterSize, ScaleFigure, ScaleRun};
 use std::{collections::BTreeSet, process::ExitCode};

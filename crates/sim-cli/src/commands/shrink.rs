@@ -1,17 +1,17 @@
 //! `gregor sim shrink`: minimizes the scenario of a failing run.
 
 use super::{
-    EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, folder, parallel,
+    EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, cli_error, parallel,
     replay::{LocatedRun, RunLocator},
-    results,
-    runner::ScenarioRunner,
-    services,
+    results, services,
 };
-use crate::output::{CliError, Progress, table};
+use crate::progress::Progress;
+use cli::output::{CliError, table};
 use runtime::{task::block_on_real, time};
 use sim::{
+    batch::{folder, minimize::Minimization, runner::ScenarioRunner},
     loading,
-    run::{FailureKind, RunFailure, RunOutcome},
+    run::{FailureKind, RunOutcome},
     scenario::Scenario,
     search::{
         driver, shrink,
@@ -44,62 +44,6 @@ pub struct ShrinkArgs {
     jobs: Option<usize>,
 }
 
-/// The search for a smaller scenario that fails in the same way as a run.
-struct Minimization<'a> {
-    runner: ScenarioRunner,
-    job: &'a SimJob,
-    failure: &'a RunFailure,
-    deadline: time::Instant,
-    progress: Progress,
-}
-
-impl Minimization<'_> {
-    fn has_same_failure(&self, outcome: &RunOutcome) -> bool {
-        outcome.failure.as_ref().is_some_and(|one| (one.kind, &one.name) == (self.failure.kind, &self.failure.name))
-    }
-
-    /// Returns whether each candidate fails in the same way. One that is not a valid scenario does not.
-    async fn test(&self, candidates: &[Scenario]) -> Result<Vec<bool>, CliError> {
-        let all: Vec<Scenario> = candidates.iter().map(|one| folder::with_run(one.clone(), self.job)).collect();
-        let is_valid: Vec<bool> = all.iter().map(|one| loading::load_text("", &one.to_toml()).is_ok()).collect();
-        let valid: Vec<Scenario> = all.into_iter().zip(&is_valid).filter(|pair| *pair.1).map(|pair| pair.0).collect();
-        let outcomes = self.runner.run(&valid, |_| {}).await?;
-        let mut fails = outcomes.iter().map(|outcome| self.has_same_failure(outcome));
-        Ok(is_valid.into_iter().map(|is_valid| is_valid && fails.next() == Some(true)).collect())
-    }
-
-    /// Runs candidates until none is left, which returns true, or until the deadline.
-    async fn reduce(&self, shrinker: &mut shrink::Shrinker) -> Result<bool, CliError> {
-        loop {
-            let (steps, duration) = (results::counted(shrinker.best.timeline.len(), "step"), shrinker.best.duration);
-            self.progress.set(format!("{} candidates tried; the best has {steps} in {duration}", shrinker.evaluated));
-            let candidates = shrinker.candidates(self.runner.parallel);
-            if candidates.is_empty() || time::now() >= self.deadline {
-                return Ok(candidates.is_empty());
-            }
-            let fails = self.test(&candidates).await?;
-            shrinker.record_results(candidates, &fails);
-        }
-    }
-
-    /// Replaces the fixed time of each step with a `when` condition, wherever the run still fails in the same way.
-    async fn replace_times_with_conditions(&self, mut best: Scenario) -> Result<Scenario, CliError> {
-        if time::now() >= self.deadline {
-            return Ok(best);
-        }
-        self.progress.set("replacing times with conditions");
-        let outcome = self.runner.run(&[folder::with_run(best.clone(), self.job)], |_| {}).await?.remove(0);
-        for (step, conditions) in outcome.just_true {
-            if time::now() < self.deadline {
-                let candidates = shrink::conditional_candidates(&best, step, &conditions);
-                let fails = self.test(&candidates).await?;
-                best = candidates.into_iter().zip(fails).find_map(|(one, fails)| fails.then_some(one)).unwrap_or(best);
-            }
-        }
-        Ok(best)
-    }
-}
-
 impl ShrinkArgs {
     /// Minimizes the failing run, and writes the resulting scenario file.
     pub fn run(self) -> Result<ExitCode, CliError> {
@@ -125,7 +69,7 @@ impl ShrinkArgs {
         }
         let progress = Progress::start("shrink");
         progress.set("repeating the run");
-        let first = runner.run(std::slice::from_ref(&scenario), |_| {}).await?.remove(0);
+        let first = runner.run(std::slice::from_ref(&scenario), &|_| {}).await.map_err(cli_error)?.remove(0);
         progress.suspend(|| print!("{}\n{}", run.describe(), results::wrap(&results::verdict(&first), "")));
         let Some(failure) = first.failure.as_ref().filter(|failure| failure.kind != FailureKind::Scenario) else {
             drop(progress);
@@ -134,23 +78,30 @@ impl ShrinkArgs {
         let (fails, minutes) = (results::describe_failure(failure), results::counted(self.minutes as usize, "minute"));
         progress.suspend(|| println!("Searching for up to {minutes} for a smaller scenario that also {fails}."));
         let deadline = time::now() + limit;
-        let search = Minimization { runner, job, failure, deadline, progress };
+        let search = Minimization { runner, job, failure, deadline };
         let mut shrinker = shrink::Shrinker::new(scenario.clone());
-        let is_complete = search.reduce(&mut shrinker).await?;
-        let best = folder::with_run(search.replace_times_with_conditions(shrinker.best.clone()).await?, job);
+        let show = |shrinker: &shrink::Shrinker| {
+            let (steps, duration) = (results::counted(shrinker.best.timeline.len(), "step"), shrinker.best.duration);
+            progress.set(format!("{} candidates tried; the best has {steps} in {duration}", shrinker.evaluated));
+        };
+        let is_complete = search.reduce(&mut shrinker, &show).await.map_err(cli_error)?;
+        progress.set("replacing times with conditions");
+        let best = search.replace_times_with_conditions(shrinker.best.clone()).await.map_err(cli_error)?;
+        let best = folder::with_run(best, job);
         let minimized = Scenario { title: format!("{MINIMIZED} {}, which {fails}", run.describe()), ..best };
-        folder::write(&self.out, minimized.to_toml().as_bytes()).await?;
-        search.progress.set("confirming the result");
-        let reruns = search.runner.run(&vec![minimized.clone(); CONFIRMATION_RUNS], |_| {}).await?;
+        folder::write(&self.out, minimized.to_toml().as_bytes()).await.map_err(cli_error)?;
+        progress.set("confirming the result");
+        let reruns =
+            search.runner.run(&vec![minimized.clone(); CONFIRMATION_RUNS], &|_| {}).await.map_err(cli_error)?;
         let reproduced = reruns.iter().filter(|outcome| search.has_same_failure(outcome)).count();
-        drop(search);
+        drop(progress);
         println!("\n{}", comparison_table((&scenario, &first), (&minimized, &reruns[0])));
         let reason = if is_complete { "no further reduction is possible" } else { "the time limit expired" };
         println!("Tried {}: {reason}.", results::counted(shrinker.evaluated as usize, "candidate"));
         println!("The result {fails} in {reproduced} of {CONFIRMATION_RUNS} runs.");
         let source = folder::relative(&self.out).to_string_lossy().into_owned();
         let token = ReplayToken::of(&SimJob { source: source.clone(), ..job.clone() }).to_string();
-        let argument = folder::quoted(if job.mutant.is_some() { &token } else { &source });
+        let argument = results::quoted(if job.mutant.is_some() { &token } else { &source });
         println!("wrote:  {}\nreplay: gregor sim replay {argument}", self.out.display());
         println!("pin:    gregor sim pin {argument} --name NAME");
         Ok(if reproduced == CONFIRMATION_RUNS { 0 } else { EXIT_NOT_REPRODUCED })

@@ -2,24 +2,26 @@
 
 use super::{
     batch::{BatchArgs, BatchSpec},
-    folder, guided, hexadecimal, parallel, runner, seed_number,
-    selection::{ScenarioSelection, SelectedScenario},
-    services::{self, arguments::ServiceArgs, sweep::SearchLimits},
+    cli_error, hexadecimal, parallel, results, runner, seed_number,
+    services::{self, arguments::ServiceArgs},
 };
-use crate::output::CliError;
+use cli::output::CliError;
 use runtime::{task::block_on_real, time};
+use service::sweep::SearchLimits;
 use sim::{
+    batch::{
+        folder, guided,
+        pins::{self, PinSeeds},
+        selection::{ScenarioSelection, SelectedScenario},
+    },
+    run::RunOutcome,
     scenario::{Scenario, TimeSpan},
     search::{
-        driver::{JobPlan, JobResult},
         repin,
         token::{SWARM, SimJob},
     },
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    process::ExitCode,
-};
+use std::{collections::BTreeSet, process::ExitCode};
 
 /// The number of seeds in a sweep of generated scenarios if neither `--seeds` nor `--for` is given.
 const DEFAULT_SEEDS: u64 = 100;
@@ -131,12 +133,12 @@ impl SimRunArgs {
     }
 
     fn run_scenarios(&self) -> Result<u8, CliError> {
-        let selection = ScenarioSelection::load(&self.names, false)?;
+        let selection = ScenarioSelection::load(&self.names, false).map_err(cli_error)?;
         let scenarios = &selection.scenarios[..];
         if self.pins_only && scenarios.iter().all(|selected| selected.scenario.pins.is_empty()) {
             return Err(CliError::usage("none of these scenarios pins a mutant: remove --pins-only"));
         }
-        selection.print_notes();
+        eprint!("{}", results::notes(&selection.notes));
         let (mut jobs, mut with_services) = (Vec::new(), Vec::new());
         for selected in scenarios {
             let job = |seed| SimJob { source: selected.source.clone(), seed, mutant: None };
@@ -159,42 +161,26 @@ impl SimRunArgs {
         self.batch.run_jobs(&spec, jobs.into_iter(), with_services)
     }
 
-    /// Runs each scenario with each of its pinned mutants, and prints the failure that catches it. Describes each pin
-    /// that is no longer caught, which means that the scenario is stale.
+    /// Prints the failure that catches each pinned mutant, and describes each pin that is stale.
     fn check_pins(&self, scenarios: &[SelectedScenario]) -> Result<Vec<String>, CliError> {
-        // The untried seeds of each pin. A round runs the next seed of every uncaught pin, which keeps all cores busy.
-        let mut uncaught = BTreeMap::new();
+        let mut all = PinSeeds::new();
         for selected in scenarios {
             for pin in &selected.scenario.pins {
-                uncaught.insert((selected.source.clone(), pin.clone()), self.seeds_of(selected));
+                all.insert((selected.source.clone(), pin.clone()), self.seeds_of(selected));
             }
         }
-        loop {
-            let mut round = Vec::new();
-            for ((source, pin), seeds) in &mut uncaught {
-                let job = |seed| SimJob { source: source.clone(), seed, mutant: Some(pin.clone()) };
-                round.extend(seeds.pop_first().map(job));
-            }
-            if round.is_empty() {
-                break;
-            }
-            let mut all = runner::execute("checking pins", JobPlan::new(round, parallel(self.batch.jobs)))?;
-            all.sort_by(|one, other| one.job.cmp(&other.job));
-            for JobResult { job: SimJob { source, seed, mutant }, outcome, .. } in all {
-                let pin = mutant.expect("the job has a pinned mutant");
-                let result = match (repin::catching_failure(&outcome), &outcome.failure) {
-                    (Some(failure), _) => format!("caught by {} with seed {seed}", failure.name),
-                    (None, Some(failure)) => format!("seed {seed} does not count: {}", failure.what),
-                    (None, None) => continue,
-                };
-                self.batch.print_status(&format!("mutant {pin} pinned by {source}: {result}"));
-                if repin::catching_failure(&outcome).is_some() {
-                    uncaught.remove(&(source, pin));
-                }
-            }
-        }
+        let print = |pin: &str, SimJob { source, seed, .. }: &SimJob, outcome: &RunOutcome| {
+            let result = match (repin::catching_failure(outcome), &outcome.failure) {
+                (Some(failure), _) => format!("caught by {} with seed {seed}", failure.name),
+                (None, Some(failure)) => format!("seed {seed} does not count: {}", failure.what),
+                (None, None) => return,
+            };
+            self.batch.print_status(&format!("mutant {pin} pinned by {source}: {result}"));
+        };
+        let uncaught =
+            pins::find_stale(all, parallel(self.batch.jobs), &|plan| runner::execute("checking pins", plan), &print)?;
         let stale = |(source, pin)| format!("STALE {source}: none of its seeds catches {pin}; run `gregor sim repin`");
-        Ok(uncaught.into_keys().map(stale).collect())
+        Ok(uncaught.into_iter().map(stale).collect())
     }
 }
 
@@ -250,7 +236,9 @@ impl SweepArgs {
             let (folder, parallel) = (folder::relative(&self.batch.out), parallel(self.batch.jobs));
             let (round, twice) = (self.round, self.batch.twice);
             let search = guided::GuidedSearch { from, count: end, round, folder, parallel, twice, deadline };
-            return self.batch.run_and_report(&spec, |on_result| block_on_real(search.run(on_result)));
+            return self
+                .batch
+                .run_and_report(&spec, |on_result| block_on_real(search.run(on_result)).map_err(cli_error));
         }
         let jobs = indexes.flat_map(move |index| {
             let job = |source: &String| SimJob { source: source.clone(), seed: from + index, mutant: mutant.clone() };
@@ -266,11 +254,11 @@ impl SweepArgs {
     }
 
     fn load_scenarios(&self) -> Result<ScenarioSelection, CliError> {
-        let mut selection = ScenarioSelection::load(&self.names, true)?;
+        let mut selection = ScenarioSelection::load(&self.names, true).map_err(cli_error)?;
         let note = "a sweep does not use the scenario's own timeline or seeds: each seed gives other random faults";
         let is_searched = |one: &SelectedScenario| one.scenario.service().is_some() && one.scenario.timeline.is_empty();
         selection.notes.extend((!selection.scenarios.iter().all(is_searched)).then(|| note.into()));
-        selection.print_notes();
+        eprint!("{}", results::notes(&selection.notes));
         Ok(selection)
     }
 }

@@ -1,12 +1,9 @@
 //! Runs the first seed of every checked-in scenario, and compares its event log with a snapshot. `make scenarios` runs
 //! all seeds.
 
-#![cfg(feature = "simulation")]
-
 use sim::{
     run::{self, RunOptions},
     scenario::Scenario,
-    search::token::SCENARIOS,
 };
 use std::{
     collections::BTreeMap,
@@ -20,10 +17,11 @@ use std::{
 
 #[test]
 fn scenarios_pass_and_event_logs_match_snapshots() {
+    let scenarios = code_version::scenarios("../../scenarios").expect("the scenarios are readable");
     let next = AtomicUsize::new(0);
     let event_logs: Mutex<BTreeMap<&str, String>> = Mutex::default();
     let worker = || {
-        while let Some((name, text)) = SCENARIOS.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some((name, text)) = scenarios.get(next.fetch_add(1, Ordering::Relaxed)) {
             let scenario = Scenario::parse(text).expect("a checked-in scenario is valid");
             let seed = scenario.seeds[0];
             let outcome = run::run(&scenario, seed, RunOptions::default());
@@ -43,7 +41,7 @@ fn scenarios_pass_and_event_logs_match_snapshots() {
     });
     for (name, event_log) in event_logs.into_inner().expect("the lock is not poisoned") {
         let mut settings = insta::Settings::clone_current();
-        settings.set_snapshot_path("../../../scenarios/snapshots");
+        settings.set_snapshot_path("../../../../scenarios/snapshots");
         settings.set_prepend_module_to_snapshot(false);
         settings.bind(|| insta::assert_snapshot!(name.replace('/', "_"), event_log));
     }

@@ -5,13 +5,13 @@
 
 #![allow(clippy::disallowed_methods, reason = "this code starts processes on the host, outside any simulation")]
 
-use crate::output::{CliError, Progress};
-use runtime::time;
-use sim::{
+use crate::{
+    batch::BatchError,
     mutants::auto,
     run::RunOutcome,
     search::{repin::catching_failure, token::SWARM},
 };
+use runtime::time;
 use std::{
     collections::BTreeSet,
     fmt, fs, io,
@@ -71,9 +71,9 @@ pub struct Baseline {
 ///
 /// # Errors
 /// Fails if the working directory is not the source tree, or if the build fails.
-pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, CliError> {
+pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, BatchError> {
     if let Some(name) = crates.iter().find(|name| !Path::new(name).join("Cargo.toml").exists()) {
-        return Err(CliError::usage(format!("{name}/Cargo.toml not found: run --auto in gregor's source directory")));
+        return Err(BatchError::Usage(format!("{name}/Cargo.toml not found: run --auto in gregor's source directory")));
     }
     // A selection of packages would change the features of the dependencies, and rebuild them.
     let build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
@@ -83,9 +83,9 @@ pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, CliError> {
         .env_remove("RUSTFLAGS")
         .stderr(Stdio::inherit())
         .output()
-        .map_err(|error| CliError::new(format!("cannot run cargo, which builds the unit tests: {error}")))?;
+        .map_err(|error| BatchError::Failed(format!("cannot run cargo, which builds the unit tests: {error}")))?;
     if !build.status.success() {
-        return Err(CliError::new("the unit tests do not build"));
+        return Err(BatchError::Failed("the unit tests do not build".into()));
     }
     let root = std::env::current_dir()?;
     let mut tests = Vec::new();
@@ -109,29 +109,30 @@ pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, CliError> {
 }
 
 /// Runs checks in parallel. It owns a temporary directory for their output.
-pub struct Runner {
+pub struct Runner<'a> {
+    on_progress: &'a (dyn Fn(String) + Sync),
     jobs: usize,
     directory: TempDir,
     runs: AtomicUsize,
 }
 
-impl Runner {
+impl<'a> Runner<'a> {
     /// Creates a runner for `jobs` concurrent processes.
-    pub fn new(jobs: usize) -> io::Result<Self> {
+    pub fn new(jobs: usize, on_progress: &'a (dyn Fn(String) + Sync)) -> io::Result<Self> {
         let directory = TempDir::with_prefix("gregor-mutants-")?;
-        Ok(Self { jobs: jobs.max(1), directory, runs: AtomicUsize::new(0) })
+        Ok(Self { on_progress, jobs: jobs.max(1), directory, runs: AtomicUsize::new(0) })
     }
 
     /// Runs each check without a mutant. Returns them in the same order.
     ///
     /// # Errors
     /// Fails if a check fails, because it would then seem to catch every mutant.
-    pub fn baselines(&self, label: &str, checks: Vec<Check>) -> Result<Vec<Baseline>, CliError> {
+    pub fn baselines(&self, label: &str, checks: Vec<Check>) -> Result<Vec<Baseline>, BatchError> {
         self.for_each(&format!("{label} without a mutant"), checks, |check| {
             let started_at = time::now();
             let (failure, stderr) = self.run(&check, auto::REPORT, BASELINE_TIME_MAX)?;
             if let Some(failure) = failure {
-                return Err(CliError::new(format!("{check} does not pass without a mutant: {failure}")));
+                return Err(BatchError::Failed(format!("{check} does not pass without a mutant: {failure}")));
             }
             let id = |line: &str| Some(line.split_once(auto::REPORT_PREFIX)?.1.to_string());
             Ok(Baseline { check, duration: started_at.elapsed(), reached: stderr.lines().filter_map(id).collect() })
@@ -145,7 +146,7 @@ impl Runner {
         Ok(if run()?.0.is_some() { run()?.0 } else { None })
     }
 
-    /// Calls `work` for each item on several threads, and shows the progress. Returns the results in order.
+    /// Calls `work` for each item on several threads, and reports the progress. Returns the results in order.
     ///
     /// # Errors
     /// Returns an error of `work`. No further item is started after it.
@@ -153,10 +154,10 @@ impl Runner {
         &self,
         label: &str,
         items: Vec<T>,
-        work: impl Fn(T) -> Result<R, CliError> + Sync,
-    ) -> Result<Vec<R>, CliError> {
+        work: impl Fn(T) -> Result<R, BatchError> + Sync,
+    ) -> Result<Vec<R>, BatchError> {
         let total = items.len();
-        let line = Progress::start(label);
+        (self.on_progress)(label.to_owned());
         let (queue, results) = (Mutex::new(items.into_iter().enumerate()), Mutex::new(Vec::new()));
         let queue = || queue.lock().expect("no thread panics with the lock");
         let next = || queue().next();
@@ -167,7 +168,7 @@ impl Runner {
                         let result = work(item).inspect_err(|_| queue().by_ref().for_each(drop));
                         let mut results = results.lock().expect("no thread panics with the lock");
                         results.push((index, result));
-                        line.set(format!("{} of {total} done", results.len()));
+                        (self.on_progress)(format!("{label}: {} of {total} done", results.len()));
                     }
                 });
             }

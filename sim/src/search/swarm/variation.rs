@@ -7,8 +7,8 @@
 
 use super::{KeyedRng, draw_strength, has_group, timeline, with_strength};
 use crate::{
+    built_in,
     scenario::{Budget, Expect, Generated, Scenario, TimeSpan, TimelineStep},
-    search::token::SCENARIOS,
     world::faults,
 };
 use std::time::Duration;
@@ -21,7 +21,8 @@ const BORROWED_MAX: u64 = 3;
 
 /// Returns the variation that the seed selects.
 pub fn scenario(draws: &KeyedRng) -> Scenario {
-    let corpus = SCENARIOS.iter().filter(|(name, _)| !EXCLUDED.iter().any(|folder| name.starts_with(folder)));
+    let corpus =
+        built_in::scenarios().iter().filter(|(name, _)| !EXCLUDED.iter().any(|folder| name.starts_with(folder)));
     // The scenario with the highest score gets the seed, so adding a scenario changes only the seeds that it wins.
     let most = corpus.max_by_key(|(name, _)| draws.draw(name, 0));
     let (name, text) = most.expect("the corpus is not empty");
@@ -95,7 +96,7 @@ mod tests {
     #[test]
     fn variations_cover_exactly_all_handwritten_scenarios() {
         let varied: BTreeSet<String> = (0..600).map(|seed| scenario(&KeyedRng { seed }).title).collect();
-        for (name, _) in SCENARIOS {
+        for (name, _) in built_in::scenarios() {
             let is_varied = varied.iter().any(|title| title.contains(&format!(" {name} ")));
             assert_eq!(is_varied, !EXCLUDED.iter().any(|folder| name.starts_with(folder)), "{name}");
         }

@@ -1,12 +1,12 @@
 //! What `gregor broker` prints about a plan and its result.
 
-use super::{
-    plan::{PartitionMove, PlanScope, ReplicaAssignment},
-    survey::{PlacementGoal, PlacementSurvey},
-};
 use crate::{
     logging::announce,
-    output::{self, CliError, OutputFormat, comma_list, count},
+    output::{self, CliError, OutputFormat, count},
+};
+use administration::{
+    placement::{PartitionMove, PlacementGoal, PlacementSurvey, PlanScope, ReplicaAssignment},
+    text::{brokers_named, format_bytes},
 };
 use client::BrokerId;
 use serde_json::{Value, json};
@@ -139,19 +139,5 @@ pub fn print_conclusion(survey: &PlacementSurvey, goal: &PlacementGoal) {
         println!("a running broker gets replicas of new topics: stop it, then run `gregor broker unregister {ids}`");
     } else if goal.drained.iter().any(|id| survey.brokers.contains_key(id)) {
         println!("next: `gregor broker unregister {ids}`");
-    }
-}
-
-/// Returns `broker 4` or `brokers 4,5`.
-pub fn brokers_named(ids: &BTreeSet<BrokerId>) -> String {
-    format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, comma_list(&Vec::from_iter(ids)))
-}
-
-/// Formats a size with a decimal unit, such as `1.5 MB`.
-pub fn format_bytes(bytes: u64) -> String {
-    let units = [("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("KB", 1e3)];
-    match units.into_iter().find(|(_, factor)| bytes as f64 >= *factor) {
-        Some((unit, factor)) => format!("{:.1} {unit}", bytes as f64 / factor),
-        None => format!("{bytes} B"),
     }
 }

@@ -1,6 +1,7 @@
 //! The options of `gregor sim sweep` that describe a service, and the scenario that they stand for.
 
-use crate::{commands::sim::subcommands::folder, output::CliError};
+use crate::commands::results;
+use cli::output::CliError;
 use sim::{
     loading,
     scenario::{self, DeliverySemantics, Expect, Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind},
@@ -145,7 +146,7 @@ impl ServiceArgs {
             check: in_shell(&self.check),
             ..self.input_topic.first().map_or(input, |topic| Workload::new(WorkloadKind::Service, topic))
         };
-        let command: Vec<String> = self.command.iter().map(|word| folder::quoted(word)).collect();
+        let command: Vec<String> = self.command.iter().map(|word| results::quoted(word)).collect();
         let title = format!("{} delivers {}", command.join(" "), service.delivers.name().replace('-', " "));
         workloads.push(service);
         let scenario = Scenario {

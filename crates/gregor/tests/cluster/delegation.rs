@@ -1,0 +1,56 @@
+//! `gregor` runs the commands that need the simulator in `gregor-sim`.
+
+use std::{fs, path::Path, process::Command};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_gregor");
+
+/// Returns the exit code, the standard output and the standard error.
+fn run(command: &mut Command) -> (Option<i32>, String, String) {
+    let output = command.output().expect("the program runs");
+    let [out, error] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    (output.status.code(), out, error)
+}
+
+#[test]
+fn help_completion_and_man_pages_cover_commands_of_simulator() {
+    for (arguments, expected) in [
+        ("sim --help", "For gregor's maintainers:\n  selftest "),
+        ("cluster run --help", "gregor cluster run [OPTIONS] <SCENARIO>"),
+        ("completion bash", "--pins-only"),
+    ] {
+        let (code, out, error) = run(Command::new(PROGRAM).args(arguments.split(' ')));
+        assert!(code == Some(0) && out.contains(expected), "{arguments}: {out}{error}");
+    }
+    let pages = tempfile::tempdir().unwrap();
+    let (_, _, error) = run(Command::new(PROGRAM).arg("man").arg(pages.path()));
+    assert!(pages.path().join("gregor-sim-sweep.1").is_file(), "{error}");
+}
+
+#[test]
+fn commands_say_what_to_run_when_simulator_is_missing() {
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let alone = folder.path().join("gregor");
+    fs::hard_link(PROGRAM, &alone).unwrap();
+    let gregor = |arguments: &str| run(Command::new(&alone).args(arguments.split(' ')).env("PATH", ""));
+    for arguments in ["sim list", "sim --help", "cluster run a.toml", "test --scenario a.toml -- true"] {
+        let (code, _, error) = gregor(arguments);
+        assert!(
+            code == Some(2) && error.lines().count() == 1 && error.contains("`make build`"),
+            "{arguments}: {error}"
+        );
+    }
+    let (code, script, error) = gregor("completion bash");
+    assert!(code == Some(0) && script.contains("--bootstrap"), "{error}");
+}
+
+#[test]
+fn simulator_rejects_caller_with_other_code_version() {
+    let simulator = Path::new(PROGRAM).with_file_name("gregor-sim");
+    let list = |version| run(Command::new(&simulator).args(["sim", "list"]).env("GREGOR_CALLER_CODE_VERSION", version));
+    assert_eq!(list(env!("GREGOR_CODE_VERSION")).0, Some(0));
+    let (code, _, error) = list("0");
+    assert!(
+        code == Some(2) && error.contains("gregor has code version 0") && error.contains("`make build`"),
+        "{error}"
+    );
+}

@@ -1,0 +1,19 @@
+//! The commands that run a user's service.
+
+pub mod arguments;
+pub mod shrink;
+pub mod sweep;
+mod sweep_report;
+
+use cli::output::CliError;
+use runtime::task::{self, block_on_real};
+use std::{path::PathBuf, process::ExitCode};
+
+/// Runs the watchdog of a run. It survives `pkill gregor`, because that is when it is needed.
+pub fn watch(directory: PathBuf) -> Result<ExitCode, CliError> {
+    block_on_real(async {
+        let _ignored = task::TerminationSignals::install()?;
+        task::blocking(move || service::run_watchdog(&directory)).await??;
+        Ok(ExitCode::SUCCESS)
+    })
+}

@@ -1,0 +1,66 @@
+//! `gregor sim shrink` with a service.
+
+use crate::{
+    commands::{EXIT_NOT_REPRODUCED, cli_error, results},
+    progress::Progress,
+};
+use cli::output::CliError;
+use runtime::time;
+use service::minimize::{Minimization, MinimizationError, MinimizedService};
+use sim::{batch::folder, scenario::Scenario};
+use std::path::Path;
+
+/// Minimizes a scenario with a service and writes the result to `out`. `known` is the name of its failure, if a run
+/// directory has recorded it. Returns the exit code.
+pub async fn minimize(
+    (scenario, title): (Scenario, String),
+    known: Option<String>,
+    out: &Path,
+    deadline: time::Instant,
+) -> Result<u8, CliError> {
+    let before = results::counted(scenario.timeline.len(), "step");
+    let progress = Progress::start("shrink");
+    let show = |message: String| progress.set(message);
+    let Some(search) = Minimization::start(scenario, known, deadline, &show).await.map_err(explain)? else {
+        progress.suspend(|| println!("Not minimized: the service does not fail."));
+        return Ok(EXIT_NOT_REPRODUCED);
+    };
+    let failure = search.failure.clone();
+    progress.suspend(|| println!("Searching for a smaller scenario in which the service also fails with '{failure}'."));
+    let MinimizedService { scenario: best, failed, runs, total_runs } = search.run().await.map_err(explain)?;
+    drop(search);
+    drop(progress);
+    if failed == 0 {
+        println!("Not minimized: the failure did not repeat in {runs} runs. `gregor sim replay` still shows it.");
+        return Ok(EXIT_NOT_REPRODUCED);
+    }
+    let best = Scenario { title: format!("{title} ({failure})"), ..best };
+    folder::write(out, best.to_toml().as_bytes()).await.map_err(cli_error)?;
+    let after = results::counted(best.timeline.len(), "step");
+    let reason = if time::now() < deadline { "" } else { " The time limit expired." };
+    println!("From {before} to {after} in {}.{reason}", results::counted(total_runs, "run"));
+    for step in &best.timeline {
+        let trigger = step
+            .when
+            .as_ref()
+            .map_or_else(|| format!("at {}", step.at.unwrap_or_default()), |when| format!("when {when}"));
+        println!("  {trigger}: {step}{}", step.api.as_ref().map_or(String::new(), |api| format!(" ({api})")));
+    }
+    println!("The result failed {failed} of {runs} runs.");
+    let path = results::quoted(&out.to_string_lossy());
+    println!("wrote: {}\nrun:   gregor sim run {path} --repeat 10", out.display());
+    Ok(0)
+}
+
+fn explain(error: MinimizationError) -> CliError {
+    match error {
+        MinimizationError::Unusable(outcome) => CliError::usage(
+            outcome.verdict() + "\n" + results::service_explanation(outcome.service.as_ref(), "").trim_end(),
+        ),
+        MinimizationError::FailsWithoutFaults(outcome) => CliError::usage(format!(
+            "not minimized: even without faults, {}",
+            results::verdict(&outcome).replacen("The", "the", 1)
+        )),
+        MinimizationError::Batch(error) => cli_error(error),
+    }
+}

@@ -1,0 +1,55 @@
+//! `gregor sim sweep` with a service.
+
+use super::{arguments::ServiceArgs, sweep_report};
+use crate::{
+    commands::{batch::BatchArgs, cli_error, parallel, results},
+    progress::Progress,
+};
+use cli::output::CliError;
+use runtime::{task::block_on_real, time};
+use service::sweep::{self, SearchEvent, SearchLimits, SearchOptions};
+use sim::scenario::Scenario;
+
+const RUNS_INTERFERE: &str =
+    "Two runs at once did not give the same result, perhaps because of a port or a file: trying one at a time.";
+
+/// Searches for the faults with which a scenario's service breaks its promise, and returns the exit code.
+pub fn run(
+    (name, scenario): (&str, Scenario),
+    (args, batch): (&ServiceArgs, &BatchArgs),
+    limits: &SearchLimits,
+) -> Result<u8, CliError> {
+    let has_setup = scenario.service().is_some_and(|service| !service.setup.is_empty());
+    if has_setup && batch.jobs > Some(1) {
+        return Err(CliError::usage("runs with a setup command share their state: remove --jobs"));
+    }
+    if batch.hashes {
+        return Err(CliError::usage("the runs of a service differ in their hashes: remove --hashes; -o json has them"));
+    }
+    let (files, started_at) = (batch.open_files()?, time::now());
+    batch.print_status(&scenario.title);
+    let options = SearchOptions {
+        parallel: if has_setup { 1 } else { parallel(batch.jobs) },
+        out: &batch.out,
+        aborts_input: args.aborted_input,
+        keeps_going: args.keep_going,
+        keeps_runs: args.keep_runs,
+        twice: batch.twice,
+    };
+    let progress = Progress::start("sweep");
+    let show = |event: SearchEvent<'_>| {
+        let lines = match event {
+            SearchEvent::Doing(what) => return progress.set(what),
+            SearchEvent::Measured(scenario, summary, took) => {
+                results::wrap(&sweep_report::describe_baseline(scenario, summary, took), "")
+            }
+            SearchEvent::RunsInterfere => RUNS_INTERFERE.into(),
+            SearchEvent::Planned => sweep_report::heading(),
+            SearchEvent::Finished(run) => sweep_report::row(run),
+        };
+        progress.suspend(|| batch.print_status(lines.trim_end()));
+    };
+    let (report, ending) = block_on_real(sweep::run((name, scenario), &options, limits, &show)).map_err(cli_error)?;
+    drop(progress);
+    sweep_report::finish(report, ending, started_at.elapsed(), (batch, files))
+}

@@ -1,0 +1,87 @@
+//! The random search as a maintainer runs it: sweeps, replay tokens, pins and the guided search.
+
+use std::process::{Command, Output};
+
+fn gregor(arguments: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_gregor-sim")).args(arguments).output().expect("the binary runs")
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+#[test]
+fn sweep_produces_same_hash_when_seed_runs_twice() {
+    let out = gregor(&["sim", "sweep", "--seeds", "2", "--twice", "--hashes"]);
+    let output = text(&out.stdout);
+    assert!(out.status.success(), "{output}");
+    assert!(output.contains("2 identical, 0 different"), "{output}");
+}
+
+#[test]
+fn sweep_finds_mutant_and_replay_reproduces_it_in_another_environment() {
+    let temporary = tempfile::tempdir().unwrap();
+    let folder = temporary.path().join("runs");
+    let folder = folder.to_str().unwrap();
+    let found = gregor(&["sim", "sweep", "--seeds", "3", "--mutant", "ack-before-replication", "--out", folder]);
+    let output = text(&found.stdout);
+    assert_eq!(found.status.code(), Some(1), "{output}");
+    let token = output
+        .split("gregor sim replay ")
+        .nth(1)
+        .and_then(|rest| rest.lines().next())
+        .expect("the output has a replay command");
+    let replayed = Command::new(env!("CARGO_BIN_EXE_gregor-sim"))
+        .args(["sim", "replay", token])
+        .current_dir("/")
+        .env_clear()
+        .env("TZ", "Pacific/Chatham")
+        .output()
+        .expect("the binary runs");
+    assert_eq!(replayed.status.code(), Some(1));
+    assert!(text(&replayed.stdout).contains("Bug in gregor: acknowledged_is_replicated"), "{replayed:?}");
+}
+
+#[test]
+fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
+    let temporary = tempfile::tempdir().unwrap();
+    let path = temporary.path().join("pinned.toml");
+    let path = path.to_str().unwrap();
+    let pins = "pins = ['ack-before-replication', 'ack-after-stepdown']";
+    let rest = "duration = '1s'\n[[topic]]\nname = 'orders'\n[[workload]]\nkind = 'produce'\ntopic = 'orders'\n";
+    let scenario = format!("title = 'No leader steps down'\n{pins}\n{rest}");
+    std::fs::write(path, &scenario).unwrap();
+    let out = gregor(&["sim", "repin", path, "--from", "2", "--seeds", "2"]);
+    let output = text(&out.stdout);
+    assert_eq!(out.status.code(), Some(1), "{output}");
+    assert!(output.contains("1 ok, 0 repinned, 1 not repaired"), "{output}");
+    assert!(output.contains("none of 3 seeds catches ack-after-stepdown"), "{output}");
+    assert!(output.contains("pinned.toml --from 4"), "{output}");
+    assert_eq!(std::fs::read_to_string(path).unwrap(), scenario);
+}
+
+#[test]
+fn guided_search_is_independent_of_job_count() {
+    let search = |jobs: &str| {
+        let temporary = tempfile::tempdir().unwrap();
+        // One round of seeds, followed by a round with two guided runs.
+        let out = Command::new(env!("CARGO_BIN_EXE_gregor-sim"))
+            .args(["sim", "sweep", "--from", "59", "--seeds", "10", "--guided", "--round", "6", "--hashes"])
+            .args(["--jobs", jobs])
+            .current_dir(&temporary)
+            .output()
+            .expect("the binary runs");
+        let output = text(&out.stdout);
+        assert!(out.status.success(), "{output}");
+        output
+    };
+    let hashes = |output: &str| output.lines().filter(|line| line.contains('@')).map(str::to_owned).collect::<Vec<_>>();
+    let (output, again) = std::thread::scope(|scope| {
+        let on_two_cores = scope.spawn(|| search("2"));
+        (search("1"), on_two_cores.join().expect("the search passes"))
+    });
+    let found = hashes(&output);
+    assert_eq!(found, hashes(&again));
+    assert!(found.len() == 10 && found.iter().any(|line| line.contains("guided-")), "{found:?}");
+    assert!(output.contains(" kill="), "the summary counts the faults: {output}");
+}

@@ -1,0 +1,73 @@
+//! Runs the candidates that [`shrink`] proposes, to find a smaller scenario that fails in the same way as a run.
+
+use super::{BatchError, folder, runner::ScenarioRunner};
+use crate::{
+    loading,
+    run::{RunFailure, RunOutcome},
+    search::{shrink, token::SimJob},
+};
+use runtime::time;
+use scenario::Scenario;
+
+/// The search for a smaller scenario that fails in the same way as a run.
+pub struct Minimization<'a> {
+    /// Runs the candidates.
+    pub runner: ScenarioRunner,
+    /// The run, whose seed and mutant each candidate keeps.
+    pub job: &'a SimJob,
+    /// Its failure.
+    pub failure: &'a RunFailure,
+    /// The time after which no candidate starts.
+    pub deadline: time::Instant,
+}
+
+impl Minimization<'_> {
+    /// Returns whether a run fails in the same way.
+    pub fn has_same_failure(&self, outcome: &RunOutcome) -> bool {
+        outcome.failure.as_ref().is_some_and(|one| (one.kind, &one.name) == (self.failure.kind, &self.failure.name))
+    }
+
+    /// Returns whether each candidate fails in the same way. One that is not a valid scenario does not.
+    async fn test(&self, candidates: &[Scenario]) -> Result<Vec<bool>, BatchError> {
+        let all: Vec<Scenario> = candidates.iter().map(|one| folder::with_run(one.clone(), self.job)).collect();
+        let is_valid: Vec<bool> = all.iter().map(|one| loading::load_text("", &one.to_toml()).is_ok()).collect();
+        let valid: Vec<Scenario> = all.into_iter().zip(&is_valid).filter(|pair| *pair.1).map(|pair| pair.0).collect();
+        let outcomes = self.runner.run(&valid, &|_| {}).await?;
+        let mut fails = outcomes.iter().map(|outcome| self.has_same_failure(outcome));
+        Ok(is_valid.into_iter().map(|is_valid| is_valid && fails.next() == Some(true)).collect())
+    }
+
+    /// Runs candidates until none is left, which returns true, or until the deadline. Calls `on_round` before each
+    /// round of them.
+    pub async fn reduce(
+        &self,
+        shrinker: &mut shrink::Shrinker,
+        on_round: &dyn Fn(&shrink::Shrinker),
+    ) -> Result<bool, BatchError> {
+        loop {
+            on_round(shrinker);
+            let candidates = shrinker.candidates(self.runner.parallel);
+            if candidates.is_empty() || time::now() >= self.deadline {
+                return Ok(candidates.is_empty());
+            }
+            let fails = self.test(&candidates).await?;
+            shrinker.record_results(candidates, &fails);
+        }
+    }
+
+    /// Replaces the fixed time of each step with a `when` condition, wherever the run still fails in the same way.
+    pub async fn replace_times_with_conditions(&self, mut best: Scenario) -> Result<Scenario, BatchError> {
+        if time::now() >= self.deadline {
+            return Ok(best);
+        }
+        let outcome = self.runner.run(&[folder::with_run(best.clone(), self.job)], &|_| {}).await?.remove(0);
+        for (step, conditions) in outcome.just_true {
+            if time::now() < self.deadline {
+                let candidates = shrink::conditional_candidates(&best, step, &conditions);
+                let fails = self.test(&candidates).await?;
+                best = candidates.into_iter().zip(fails).find_map(|(one, fails)| fails.then_some(one)).unwrap_or(best);
+            }
+        }
+        Ok(best)
+    }
+}

@@ -1,0 +1,49 @@
+//! The code version and the built-in scenarios, which the program passes in when it starts.
+//!
+//! They are not constants of this crate, because it would then be recompiled after each edit of a scenario.
+
+use std::sync::OnceLock;
+
+/// What is built into the program that links the simulator.
+#[derive(Clone, Copy)]
+pub struct BuiltIn {
+    /// The digest of the source code.
+    pub code_version: &'static str,
+    /// The name and the TOML text of each scenario.
+    pub scenarios: &'static [(&'static str, &'static str)],
+}
+
+static INSTALLED: OnceLock<BuiltIn> = OnceLock::new();
+
+impl BuiltIn {
+    /// Makes these the values of this process. A program that names scenarios, generates them or prints replay tokens
+    /// must call this first, and only once.
+    pub fn install(self) {
+        assert!(INSTALLED.set(self).is_ok(), "the built-in scenarios are already installed");
+    }
+}
+
+/// Returns [`BuiltIn::code_version`].
+pub fn code_version() -> &'static str {
+    installed().code_version
+}
+
+/// Returns [`BuiltIn::scenarios`].
+pub fn scenarios() -> &'static [(&'static str, &'static str)] {
+    installed().scenarios
+}
+
+#[cfg(not(test))]
+fn installed() -> &'static BuiltIn {
+    INSTALLED.get().expect("the program has called BuiltIn::install")
+}
+
+/// Unit tests read the scenarios from the source tree.
+#[cfg(test)]
+fn installed() -> &'static BuiltIn {
+    INSTALLED.get_or_init(|| {
+        let files = code_version::scenarios("../scenarios").expect("the scenarios are readable").leak();
+        let scenarios: Vec<_> = files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
+        BuiltIn { code_version: "00000000", scenarios: scenarios.leak() }
+    })
+}
