@@ -16,10 +16,10 @@ pub struct BuiltIn {
 static INSTALLED: OnceLock<BuiltIn> = OnceLock::new();
 
 impl BuiltIn {
-    /// Makes these the values of this process. A program that names scenarios, generates them or prints replay tokens
-    /// must call this first, and only once.
+    /// Makes these the values of this process, unless it has some. A program that names scenarios, generates them or
+    /// prints replay tokens must call this first.
     pub fn install(self) {
-        assert!(INSTALLED.set(self).is_ok(), "the built-in scenarios are already installed");
+        INSTALLED.get_or_init(|| self);
     }
 }
 

@@ -3,8 +3,8 @@
 use clap::Command;
 use std::fmt::Write;
 
-/// Lists the subcommands under headings. Each heading comes with the name of its first subcommand, and covers those up to
-/// the next heading, in the order of their declaration.
+/// Lists the subcommands under headings. Each heading comes with the name of its first subcommand, and covers those up
+/// to the next heading, in the order of their declaration.
 ///
 /// # Panics
 /// The first heading does not name the first subcommand, or another names none.

@@ -1,5 +1,5 @@
-//! The command line of `gregor`, without the simulator. Each command is one file in `commands/`. When invoked by the name
-//! of one of Kafka's scripts, the program runs the matching tool in `kafka_tools/` instead.
+//! The command line of `gregor`, without the simulator. Each command is one file in `commands/`. When invoked by the
+//! name of one of Kafka's scripts, the program runs the matching tool in `kafka_tools/` instead.
 
 mod acls;
 mod allocator;

@@ -94,7 +94,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "security",
         ],
     ),
-    ("sim-cli", &["protocol", "metadata", "client", "history", "supervisor", "sim", "service", "cli", "runtime"]),
+    (
+        "sim-cli",
+        &["protocol", "metadata", "client", "history", "broker", "supervisor", "sim", "service", "cli", "runtime"],
+    ),
     ("gregor", &["cli"]),
     ("simulator", &["sim", "sim-cli"]),
 ];

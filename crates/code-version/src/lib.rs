@@ -58,8 +58,8 @@ pub fn emit() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Returns the name and the text of each scenario below `folder`, in the order of their paths. The name is the path from
-/// `folder`, without `.toml`.
+/// Returns the name and the text of each scenario below `folder`, in the order of their paths. The name is the path
+/// from `folder`, without `.toml`.
 ///
 /// # Errors
 /// A file cannot be read.

@@ -11,8 +11,8 @@
 //! all that it learns from the host passes the `gateway`, which records it. A [`Recording`] therefore replays the
 //! cluster, the faults and the verdict exactly, without the service.
 //!
-//! [`jobs`] runs services in child processes, for the [`sweep`] of the faults that [`search`] plans, and to [`minimize`] a
-//! failure with the candidates of [`shrink`].
+//! [`jobs`] runs services in child processes, for the [`sweep`] of the faults that [`search`] plans, and to
+//! [`minimize`] a failure with the candidates of [`shrink`].
 
 mod explanation;
 mod gateway;

@@ -102,8 +102,8 @@ fn pinning_jobs(mutant: &str) -> Result<Vec<SimJob>, BatchError> {
     Ok(jobs)
 }
 
-/// Injects a canary into two runs of one seed in different process environments, and compares them. Returns how the leak
-/// showed, or `None` if the runs are equal.
+/// Injects a canary into two runs of one seed in different process environments, and compares them. Returns how the
+/// leak showed, or `None` if the runs are equal.
 ///
 /// # Errors
 /// A process cannot be started, or dies.

@@ -76,8 +76,8 @@ impl TestArgs {
         program.require_simulator()?.test_with_scenario(&self, source)
     }
 
-    /// Starts a scenario's cluster, and passes it and the command to `play`. That returns the command's exit code, and the
-    /// steps of the timeline that did not happen.
+    /// Starts a scenario's cluster, and passes it and the command to `play`. That returns the command's exit code, and
+    /// the steps of the timeline that did not happen.
     ///
     /// # Errors
     /// A property is invalid, the cluster does not start, or the error of `play`.

@@ -3,7 +3,7 @@
 use super::{EXIT_COVERAGE_MISSED, cli_error};
 use crate::progress::Progress;
 use cli::output::{self, CliError, OutputFormat};
-use sim::batch::auto_mutants::{AutoMutantTest, AutoVerdict, MutantResult, crate_of};
+use sim::batch::auto_mutants::{AutoMutantTest, MutantResult, crate_of};
 use std::{collections::BTreeMap, process::ExitCode, sync::OnceLock};
 
 /// The number of characters of a mutant's code that the table shows.
@@ -78,6 +78,7 @@ fn report(results: &[MutantResult], seeds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sim::batch::auto_mutants::AutoVerdict;
 
     #[test]
     fn report_counts_by_file_and_lists_only_survivors() {

@@ -410,7 +410,7 @@ pub(super) mod tests {
     use super::*;
     use history::outcomes::Outcomes;
     use sim::{
-        batch::{self, folder, selection::SelectedScenario},
+        built_in::BuiltIn,
         run::{FailureKind, RunFailure, RunOutcome},
         scenario::Scenario,
         search::token::SimJob,
@@ -423,6 +423,8 @@ pub(super) mod tests {
 
     /// Returns a run that lost as many records as its seed.
     pub fn result(seed: u64, kind: Option<FailureKind>) -> JobResult {
+        // A report has replay tokens.
+        BuiltIn { code_version: "00000000", scenarios: &[] }.install();
         let failure = |kind| RunFailure { kind, what: "a \"b\" & c\u{7}".into(), ..RunFailure::default() };
         let outcomes = Outcomes { lost: Some(seed), ..Outcomes::default() };
         let outcome = RunOutcome { failure: kind.map(failure), outcomes, ..RunOutcome::default() };

@@ -1,11 +1,12 @@
 //! End-to-end tests of `gregor sim check` and `gregor sim init`, in an empty directory.
 
+use super::program;
 use serde_json::Value;
 use std::{fs, path::Path, process::Command};
 
 /// Runs `gregor sim` in `folder`, asserts its exit code, and returns its standard output and error.
 fn sim(folder: &Path, arguments: &str, code: i32) -> (String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gregor-sim"));
+    let mut command = Command::new(program());
     command.current_dir(folder).env_remove("GREGOR_BOOTSTRAP").arg("sim").args(arguments.split(' '));
     let output = command.output().expect("the binary runs");
     let [out, error] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());

@@ -1,5 +1,6 @@
 //! The commands of `gregor sim` as a user runs them: on scenario files, in a directory outside the source tree.
 
+use super::program;
 use serde_json::Value;
 use std::{fs, process::Command};
 use tempfile::TempDir;
@@ -37,7 +38,7 @@ impl Project {
 
     /// Runs `gregor sim`, checks its exit code, and returns its standard output and standard error.
     fn sim(&self, arguments: &str, code: i32) -> (String, String) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_gregor-sim"));
+        let mut command = Command::new(program());
         command.arg("sim").args(arguments.split(' ')).current_dir(&self.0);
         let out = command.output().expect("the binary runs");
         let [output, errors] = [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
@@ -169,7 +170,7 @@ command = ["sh", "-c", "echo $GREGOR_RUN_DIR > directory; 'GREGOR' consume in -g
 #[test]
 fn service_that_commits_first_loses_records_and_replays_without_its_processes() {
     let project = Project::new();
-    project.write("pipeline.toml", &PIPELINE.replace("'GREGOR'", &format!("'{}'", env!("CARGO_BIN_EXE_gregor-sim"))));
+    project.write("pipeline.toml", &PIPELINE.replace("'GREGOR'", &format!("'{}'", program().display())));
     let (output, _) = project.sim("run pipeline.toml --junit junit.xml", 1);
     let cause = "committed the offset of gr-000001 before its output was stored";
     assert!(output.contains(cause) && output.contains("failed 1 of 1"), "{output}");

@@ -6,3 +6,9 @@ mod check;
 mod commands;
 mod scenarios;
 mod search;
+
+/// Returns the path of `gregor-sim`. The shell of `.cargo/rustc` drops Cargo's variable, whose name has a hyphen.
+fn program() -> std::path::PathBuf {
+    let tests = std::env::current_exe().expect("the test program has a path");
+    tests.parent().expect("the test program is in the directory deps").with_file_name("gregor-sim")
+}

@@ -1,9 +1,10 @@
 //! The random search as a maintainer runs it: sweeps, replay tokens, pins and the guided search.
 
+use super::program;
 use std::process::{Command, Output};
 
 fn gregor(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_gregor-sim")).args(arguments).output().expect("the binary runs")
+    Command::new(program()).args(arguments).output().expect("the binary runs")
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -31,7 +32,7 @@ fn sweep_finds_mutant_and_replay_reproduces_it_in_another_environment() {
         .nth(1)
         .and_then(|rest| rest.lines().next())
         .expect("the output has a replay command");
-    let replayed = Command::new(env!("CARGO_BIN_EXE_gregor-sim"))
+    let replayed = Command::new(program())
         .args(["sim", "replay", token])
         .current_dir("/")
         .env_clear()
@@ -65,7 +66,7 @@ fn guided_search_is_independent_of_job_count() {
     let search = |jobs: &str| {
         let temporary = tempfile::tempdir().unwrap();
         // One round of seeds, followed by a round with two guided runs.
-        let out = Command::new(env!("CARGO_BIN_EXE_gregor-sim"))
+        let out = Command::new(program())
             .args(["sim", "sweep", "--from", "59", "--seeds", "10", "--guided", "--round", "6", "--hashes"])
             .args(["--jobs", jobs])
             .current_dir(&temporary)
