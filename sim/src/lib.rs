@@ -4,6 +4,8 @@
 //! The building blocks of scenarios are Rust, one per file: [`world::faults`], [`workloads`], [`invariants`].
 //! Everything except [`world`], [`run`] and the workloads is plain code that is tested without a simulated cluster.
 
+pub mod batch;
+pub mod built_in;
 pub mod external;
 pub mod loading;
 pub mod mutants;

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The workspace crates that each crate may depend on. `cli` may depend on all of them.
+/// The workspace crates that each crate may depend on.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("code-version", &[]),
     ("bench", &[]),
@@ -78,7 +78,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "history",
             "scenario",
             "node",
-            "code-version",
             "timeline",
             "security",
             "protocol",
@@ -93,6 +92,33 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "instrumentation",
         ],
     ),
+    (
+        "cli",
+        &[
+            "protocol",
+            "metadata",
+            "storage",
+            "transactions",
+            "client",
+            "administration",
+            "console",
+            "history",
+            "requests",
+            "controller",
+            "broker",
+            "node",
+            "scenario",
+            "supervisor",
+            "runtime",
+            "security",
+        ],
+    ),
+    (
+        "sim-cli",
+        &["protocol", "metadata", "client", "history", "broker", "supervisor", "sim", "service", "cli", "runtime"],
+    ),
+    ("gregor", &["cli"]),
+    ("simulator", &["sim", "sim-cli"]),
 ];
 
 /// External crates, and the workspace crates that may depend on each.
@@ -104,7 +130,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("openraft-rt", &["runtime"]),
     ("openraft-rt-tokio", &["runtime"]),
     ("kafka-protocol", &["protocol"]),
-    ("clap", &["cli", "bench"]),
+    ("clap", &["cli", "sim-cli", "bench"]),
     ("aws-lc-rs", &["security"]),
     ("rustls", &["runtime", "security"]),
 ];
@@ -138,7 +164,8 @@ const BROKER_LAYERS: &[(&str, u32)] = &[
 
 /// The layers of `sim`, with the same rule.
 const SIM_LAYERS: &[(&str, u32)] = &[
-    ("lib", 14),
+    ("lib", 15),
+    ("batch", 14),
     ("report", 13),
     ("search", 12),
     ("scale", 11),
@@ -150,6 +177,7 @@ const SIM_LAYERS: &[(&str, u32)] = &[
     ("world", 6),
     ("recording", 5),
     ("operations", 2),
+    ("built_in", 0),
     ("external", 0),
 ];
 
@@ -197,7 +225,7 @@ fn directory(name: &str) -> String {
 }
 
 fn crates() -> Vec<&'static str> {
-    ALLOWED_DEPENDENCIES.iter().map(|(name, _)| *name).chain(["cli"]).collect()
+    ALLOWED_DEPENDENCIES.iter().map(|(name, _)| *name).collect()
 }
 
 /// Returns the text of every Rust file in the crates' `src` directories, keyed by its path from the workspace root.

@@ -1,0 +1,155 @@
+//! The brokers, replicas and reassignments of a cluster at one time, from which `gregor broker` plans.
+
+use super::{
+    PlacementError, PlacementSession,
+    plan::{self, PartitionMove, PlanScope, ReplicaAssignment},
+};
+use client::{
+    BrokerId, ClientError, ErrorCode, PartitionName, TopicId,
+    admin::{Admin, BrokerDescription, PartitionDescription, Reassignment},
+};
+use futures_util::future::try_join_all;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The time that a broker has to list its logs. It is short, so that a survey starts again when a broker has failed.
+const LOG_SIZES_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The reassignments in progress.
+pub type Reassignments = BTreeMap<PartitionName, Reassignment>;
+
+/// Partitions, each with the id of its topic.
+pub type DescribedPartitions = BTreeMap<PartitionName, (TopicId, PartitionDescription)>;
+
+/// What a command is to achieve.
+pub struct PlacementGoal {
+    /// The brokers that are to have no replicas.
+    pub drained: BTreeSet<BrokerId>,
+    /// The replicas that may move.
+    pub scope: PlanScope,
+}
+
+/// The placement of all replicas, including those of internal topics.
+pub struct PlacementSurvey {
+    /// The brokers, live or fenced.
+    pub brokers: BTreeMap<BrokerId, BrokerDescription>,
+    /// The partitions as one of the brokers describes them.
+    pub partitions: DescribedPartitions,
+    /// The reassignments that were in progress during the survey.
+    pub running: Reassignments,
+    /// The replicas once those reassignments are complete.
+    pub assignment: ReplicaAssignment,
+    /// The size of each log on each live broker.
+    logs: BTreeMap<BrokerId, BTreeMap<PartitionName, u64>>,
+}
+
+/// Returns the brokers that are registered and not fenced.
+pub async fn live_brokers(session: &PlacementSession) -> Result<BTreeSet<BrokerId>, ClientError> {
+    Ok(session.admin.describe_cluster().await?.brokers.iter().map(|broker| broker.broker_id).collect())
+}
+
+/// Describes the partitions of those of the topics that still exist.
+pub async fn describe(session: &PlacementSession, topics: &[String]) -> Result<DescribedPartitions, ClientError> {
+    let mut partitions = DescribedPartitions::new();
+    // An empty list would mean all topics.
+    if topics.is_empty() {
+        return Ok(partitions);
+    }
+    for (name, outcome) in session.admin.describe_topics(topics).await? {
+        let topic = match outcome {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
+            outcome => outcome?,
+        };
+        for partition in topic.partitions {
+            partitions.insert(PartitionName::new(&name, partition.partition), (topic.topic_id, partition));
+        }
+    }
+    Ok(partitions)
+}
+
+impl PlacementSurvey {
+    /// Asks the controller and every live broker.
+    pub async fn take(session: &PlacementSession) -> Result<Self, ClientError> {
+        let brokers = session.admin.list_brokers().await?.into_iter();
+        let brokers: BTreeMap<_, _> = brokers.map(|broker| (broker.broker_id, broker)).collect();
+        let live = brokers.values().filter(|broker| !broker.is_fenced).map(|broker| broker.broker_id);
+        let admin = &Admin::new(session.cluster.clone(), LOG_SIZES_TIMEOUT);
+        let sizes = live.map(|id| async move { admin.log_sizes(id, None).await.map(|sizes| (id, sizes)) });
+        let logs = try_join_all(sizes).await?.into_iter().collect();
+        // A partition that is being reassigned is described with its old and its new replicas. The two lists also
+        // cover a reassignment that starts or ends in between.
+        let mut running = session.admin.list_partition_reassignments().await?;
+        let topics: Vec<String> = session.admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
+        let partitions = describe(session, &topics).await?;
+        running.extend(session.admin.list_partition_reassignments().await?);
+        let assignment = partitions.iter().map(|(tp, (_, described))| {
+            (tp.clone(), running.get(tp).map_or(&described.replicas, |reassignment| &reassignment.target).clone())
+        });
+        let assignment = assignment.collect();
+        Ok(Self { brokers, partitions, running, assignment, logs })
+    }
+
+    /// Returns whether the broker is registered and not fenced.
+    pub fn is_live(&self, id: BrokerId) -> bool {
+        self.brokers.get(&id).is_some_and(|broker| !broker.is_fenced)
+    }
+
+    /// Returns the size in bytes of the leader's log, or 0 without a leader.
+    pub fn size(&self, tp: &PartitionName) -> u64 {
+        let leader = self.partitions.get(tp).and_then(|(_, described)| described.leader);
+        leader.and_then(|id| self.logs.get(&id)?.get(tp).copied()).unwrap_or_default()
+    }
+
+    /// Returns the number of bytes that a move copies.
+    pub fn bytes_to_copy(&self, change: &PartitionMove) -> u64 {
+        self.size(&change.tp) * change.adding().count() as u64
+    }
+
+    /// Counts a broker's replicas, including those that a reassignment has yet to remove.
+    pub fn replicas_on(&self, id: BrokerId) -> usize {
+        self.partitions.values().filter(|(_, described)| described.replicas.contains(&id)).count()
+    }
+
+    /// Returns the partitions that have a log on a live broker but are not described. Metadata omits the topics that
+    /// ACLs hide.
+    pub fn hidden_partitions(&self) -> BTreeSet<&PartitionName> {
+        self.logs.values().flat_map(BTreeMap::keys).filter(|tp| !self.partitions.contains_key(*tp)).collect()
+    }
+
+    /// Checks that the broker has no replica of a hidden partition. A broker that is down may have one of each.
+    pub fn check_nothing_hidden(&self, id: BrokerId) -> Result<(), PlacementError> {
+        let may_have = |tp: &&PartitionName| self.logs.get(&id).is_none_or(|logs| logs.contains_key(*tp));
+        let Some(tp) = self.hidden_partitions().into_iter().find(may_have) else { return Ok(()) };
+        Err(PlacementError::HiddenReplica { id, tp: tp.clone() })
+    }
+
+    /// Checks that a broker is registered or has replicas.
+    pub fn require_broker(&self, id: BrokerId) -> Result<(), PlacementError> {
+        if self.brokers.contains_key(&id) || self.replicas_on(id) > 0 {
+            return Ok(());
+        }
+        Err(self.no_such_broker(id))
+    }
+
+    /// Returns the error for an id that is not that of a broker.
+    pub fn no_such_broker(&self, id: BrokerId) -> PlacementError {
+        PlacementError::NoSuchBroker { id, known: self.brokers.keys().copied().collect() }
+    }
+
+    /// Plans the moves that remain after the reassignments in progress.
+    ///
+    /// # Errors
+    /// Too few brokers remain, or one that is to keep its replicas is down: a reassignment would wait for it.
+    pub fn plan(&self, goal: &PlacementGoal) -> Result<Vec<PartitionMove>, PlacementError> {
+        let mut replicas = self.assignment.values().flatten();
+        if let Some(id) = replicas.find(|id| !self.is_live(**id) && !goal.drained.contains(*id)) {
+            let drain = goal.drained.iter().chain([id]).copied().collect();
+            return Err(PlacementError::BrokerDown { id: *id, replicas: self.replicas_on(*id), drain });
+        }
+        let remaining = self.brokers.iter().filter(|(id, broker)| !broker.is_fenced && !goal.drained.contains(*id));
+        let racks = remaining.map(|(id, broker)| (*id, broker.rack.clone())).collect();
+        Ok(plan::plan(&racks, &self.assignment, goal.scope)?)
+    }
+}

@@ -1,0 +1,19 @@
+//! Pure. Brokers and sizes, as messages name them.
+
+use client::BrokerId;
+use protocol::wording::comma_list;
+use std::collections::BTreeSet;
+
+/// Returns `broker 4` or `brokers 4,5`.
+pub fn brokers_named(ids: &BTreeSet<BrokerId>) -> String {
+    format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, comma_list(&Vec::from_iter(ids)))
+}
+
+/// Formats a size with a decimal unit, such as `1.5 MB`.
+pub fn format_bytes(bytes: u64) -> String {
+    let units = [("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("KB", 1e3)];
+    match units.into_iter().find(|(_, factor)| bytes as f64 >= *factor) {
+        Some((unit, factor)) => format!("{:.1} {unit}", bytes as f64 / factor),
+        None => format!("{bytes} B"),
+    }
+}

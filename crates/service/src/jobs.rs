@@ -1,0 +1,187 @@
+//! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
+
+use crate::Recording;
+use runtime::{disk::Disk, task::block_on_real};
+use scenario::{Scenario, Variant};
+use sim::{
+    batch::{BatchError, folder},
+    external::{ServiceSummary, UNUSABLE},
+    run::{FailureKind, RunFailure, RunOptions, RunOutcome},
+    search::{
+        driver::{self, JobResult, ProcessOptions},
+        token::SimJob,
+    },
+};
+use std::{cell::Cell, collections::BTreeSet, path::Path};
+use tempfile::TempDir;
+
+/// Returns whether a scenario has a service and faults, but does not say which outputs to expect.
+pub fn needs_baseline(scenario: &Scenario) -> bool {
+    !scenario.timeline.is_empty() && scenario.service().is_some_and(|service| service.expected.is_none())
+}
+
+/// Returns the scenario of the run that measures what a service does without faults.
+pub fn without_faults(scenario: &Scenario) -> Scenario {
+    let mut scenario = Scenario { timeline: Vec::new(), ..scenario.clone() };
+    scenario.service_mut().into_iter().for_each(|service| service.expected = None);
+    scenario
+}
+
+/// Makes a scenario expect the outputs of a run without faults, unless it states its own.
+pub fn expect_outputs_of(scenario: &mut Scenario, measured: &RunOutcome) {
+    let expected = measured.service.as_ref().map(|summary| crate::expected_outputs(scenario, &summary.counts));
+    if let Some(service) = scenario.service_mut().filter(|service| service.expected.is_none()) {
+        service.expected = expected;
+    }
+}
+
+/// Turns the failure of a run without faults into the reason why the service cannot be tested.
+pub fn blame_baseline(outcome: &mut RunOutcome) {
+    if let Some(failure) = outcome.failure.as_mut().filter(|failure| failure.kind == FailureKind::Service) {
+        let what = format!("it fails without any fault: {}", failure.what);
+        *failure = RunFailure { kind: FailureKind::Scenario, name: UNUSABLE.into(), what, ..failure.clone() };
+    }
+}
+
+fn describe_filtering(scenario: &Scenario, summary: &ServiceSummary) -> Option<String> {
+    let with_output: BTreeSet<&String> = summary.counts.values().flat_map(|counts| counts.keys()).collect();
+    let filtered = scenario.input_count().saturating_sub(with_output.len());
+    let applies = filtered > 0 && !with_output.is_empty() && !with_output.iter().any(|id| crate::is_made_up(id));
+    applies.then(|| format!("even without faults, {filtered} of the inputs have no output, and count as filtered"))
+}
+
+/// Returns whether a run has shown that its service does not start, or does not work without faults.
+pub fn is_unusable(outcome: &RunOutcome) -> bool {
+    outcome.failure.as_ref().is_some_and(|failure| failure.name == UNUSABLE)
+}
+
+/// Runs a service in this process, after a run without faults if its scenario needs one. A run that fails, or any if
+/// it `records`, is then replayed, and written to `folder`.
+pub fn run_here(
+    job: &SimJob,
+    mut variant: Variant,
+    folder: Option<&Path>,
+    records: bool,
+) -> Result<RunOutcome, BatchError> {
+    let (scenario, mut warnings) = (&mut variant.scenario, Vec::new());
+    if needs_baseline(scenario) {
+        let (mut measured, _) = block_on_real(crate::run_live(&without_faults(scenario), job.seed))?;
+        if measured.failure.is_some() {
+            blame_baseline(&mut measured);
+            return Ok(measured);
+        }
+        expect_outputs_of(scenario, &measured);
+        warnings.extend(measured.service.and_then(|summary| describe_filtering(scenario, &summary)));
+    }
+    let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed))?;
+    let omitted: BTreeSet<_> = outcome.omitted_steps.iter().map(|step| step.split(" (").next()).collect();
+    let is_inconclusive = outcome.failure.is_none() && (1..=omitted.len()).contains(&scenario.timeline.len());
+    let summary = outcome.service.get_or_insert_default();
+    summary.inconclusive = is_inconclusive.then(|| "the fault never fired".into());
+    summary.warnings.append(&mut warnings);
+    if is_unusable(&outcome) || !(records || (outcome.failure.is_some() && folder.is_some())) {
+        return Ok(outcome);
+    }
+    let options = RunOptions { record: folder.is_some(), ..RunOptions::default() };
+    let replayed = crate::replay(scenario, job.seed, recording.clone(), options);
+    outcome.recorded = replayed.recorded;
+    let write = |path| {
+        write_recording(path, &recording)?;
+        folder::record(path, &folder::portable_source(job), (job, &variant), &outcome).map(|()| path.to_owned())
+    };
+    let written = folder.map(write).transpose();
+    let summary = outcome.service.get_or_insert_default();
+    summary.replay_hash = Some(replayed.hash);
+    match written {
+        Ok(folder) => summary.folder = folder,
+        // The result matters more than its directory.
+        Err(error) => summary.warnings.push(error.to_string()),
+    }
+    Ok(outcome)
+}
+
+/// Adds a recording, and what each instance has printed, to a run directory.
+pub fn write_recording(path: &Path, recording: &Recording) -> Result<(), BatchError> {
+    block_on_real(async {
+        for (instance, output) in (1..).zip(&recording.output) {
+            folder::write(&path.join(format!("{}{instance}.log", folder::SERVICE_LOG)), output.as_bytes()).await?;
+        }
+        folder::write(&path.join(folder::RECORDING), &recording.to_bytes()).await
+    })
+}
+
+/// Reads the recording of the run that `run` names.
+pub fn read_recording(run: &str) -> Result<Recording, BatchError> {
+    if !folder::is_run(Path::new(run)) {
+        let message = format!("only a run directory has the recording of a service: write `gregor sim run {run}`");
+        return Err(BatchError::Usage(message));
+    }
+    let bytes = Disk::real_unchecked(Path::new(run)).read(folder::RECORDING).ok();
+    let missing =
+        || BatchError::Usage(format!("{run}/{} is missing, damaged or from another version", folder::RECORDING));
+    bytes.and_then(|bytes| Recording::from_bytes(&bytes)).ok_or_else(missing)
+}
+
+/// Runs a job with a service in a child process. Dropping the future ends the run and all its processes.
+async fn run_in_child(job: SimJob, folder: Option<&Path>, records: bool) -> Result<JobResult, BatchError> {
+    let outcome = driver::rerun(&job, ProcessOptions { folder, records, ..ProcessOptions::default() }).await?;
+    let replay_hash = outcome.service.as_ref().and_then(|summary| summary.replay_hash.clone());
+    Ok(JobResult { job, other_hash: replay_hash.filter(|hash| *hash != outcome.hash), outcome })
+}
+
+/// Runs one job at a time, because a service may have a fixed port or a database. The first run of each job that
+/// fails gets a directory in `out`. An earlier one is kept, because nothing may repeat its recording.
+pub async fn run_in_turn(
+    jobs: Vec<SimJob>,
+    out: &Path,
+    twice: bool,
+    on_result: &mut dyn FnMut(&JobResult),
+) -> Result<Vec<JobResult>, BatchError> {
+    let mut all: Vec<JobResult> = Vec::new();
+    for job in jobs {
+        let earlier = || all.iter().filter(|done| done.job.source == job.source);
+        if earlier().any(|done| is_unusable(&done.outcome)) {
+            continue;
+        }
+        let has_folder = earlier().any(|done| done.job == job && done.has_failed());
+        let path = (!has_folder).then(|| folder::free_path(out, &job, |_| false));
+        let done = run_in_child(job, path.as_deref(), twice).await?;
+        on_result(&done);
+        all.push(done);
+    }
+    Ok(all)
+}
+
+/// Runs scenarios with a service that exist only in memory.
+pub(crate) struct ServiceRunner {
+    /// The stem of their files.
+    pub name: String,
+    scratch: TempDir,
+    /// The number of runs so far.
+    pub started: Cell<usize>,
+}
+
+impl ServiceRunner {
+    pub fn new(name: &str) -> Result<Self, BatchError> {
+        Ok(Self { name: name.to_owned(), scratch: TempDir::with_prefix("gregor-scenarios-")?, started: Cell::new(0) })
+    }
+
+    pub async fn run(
+        &self,
+        scenario: &Scenario,
+        folder: Option<&Path>,
+        records: bool,
+    ) -> Result<JobResult, BatchError> {
+        let number = self.started.replace(self.started.get() + 1);
+        let path = self.scratch.path().join(format!("{number}/{}.toml", self.name));
+        folder::write(&path, scenario.to_toml().as_bytes()).await?;
+        let job =
+            SimJob { source: path.to_string_lossy().into_owned(), seed: scenario.seeds_or_default()[0], mutant: None };
+        run_in_child(job, folder, records).await
+    }
+}
+
+/// Returns the name of a run's failure.
+pub(crate) fn failure_name(outcome: &RunOutcome) -> Option<&str> {
+    outcome.failure.as_ref().map(|failure| failure.name.as_str())
+}

@@ -1,0 +1,216 @@
+//! `gregor cluster run FILE`: runs a scenario on real processes of gregor or of Apache Kafka. Signals inject crashes
+//! and pauses, and a proxy injects network faults. The workloads, the outcomes and the expectations are the
+//! simulator's. Only the invariants that need nothing but the client history are checked.
+//!
+//! These runs are not deterministic: they use real time and the operating system's scheduler.
+
+mod faults;
+mod judgement;
+mod limits;
+mod monitor;
+mod nodes;
+mod phases;
+mod timeline;
+mod with_command;
+mod with_service;
+
+pub use with_command::{load_for_test, play_during};
+
+use crate::commands::results;
+use cli::output::{CliError, OutputFormat, print_json};
+use judgement::HistoryRecorder;
+use nodes::Nodes;
+use runtime::{task, time};
+use service::jobs;
+use sim::{
+    loading,
+    run::{FailureKind, RunOutcome},
+    scenario::{Scenario, ScenarioFile, Variant},
+    search::token,
+};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
+use supervisor::{ClusterPlan, KafkaInstallation, PortChoice, SecurityFlags, TemporaryCluster};
+
+/// How often a state that a run waits for is checked.
+const TICK: Duration = Duration::from_millis(20);
+
+// Not a doc comment, which clap would show as the description of the command.
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  gregor cluster run isr/leader-power-loss\n  gregor cluster run my.toml\n  gregor \
+         cluster run my.toml --kafka kafka_2.13-4.3.1\n\nThe nodes use a temporary directory instead of --dir. It is \
+         removed at the end, unless the run fails.\nDisk and clock faults, and those of gregor's own clients, are \
+         available only in the simulator: use gregor sim run."
+)]
+pub struct ClusterRunArgs {
+    /// Name of a built-in scenario, or path to a scenario file
+    scenario: String,
+    /// Run Apache Kafka 4 instead of gregor: the directory of its distribution, or a directory with its jars
+    #[arg(long, value_name = "DIR")]
+    kafka: Option<PathBuf>,
+    /// Keep the logs and data of the nodes, even if the run passes
+    #[arg(long)]
+    keep: bool,
+    /// Client port of the first node; each further node adds 1000 (default: any free ports)
+    #[arg(long, value_name = "PORT")]
+    base_port: Option<u16>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+/// Prints the events of a run: to standard output, or to standard error if the output is JSON.
+#[derive(Clone, Copy)]
+struct EventLog {
+    format: OutputFormat,
+    /// The start of the timeline.
+    began_at: time::Instant,
+}
+
+impl EventLog {
+    fn print(self, kind: &str, detail: &str) {
+        let seconds = self.began_at.elapsed().as_secs_f64();
+        let line = format!("{seconds:>6.1}s  {kind:<11} {detail}");
+        match self.format {
+            OutputFormat::Table => println!("{}", line.trim_end()),
+            OutputFormat::Json => eprintln!("{}", line.trim_end()),
+        }
+    }
+}
+
+impl ClusterRunArgs {
+    /// Runs each variant of the scenario on a new cluster, and prints the results.
+    pub async fn run(self) -> Result<ExitCode, CliError> {
+        let ScenarioFile { variants, mut notes } = load(&self.scenario)?;
+        for Variant { scenario, .. } in &variants {
+            let checked = limits::check(scenario, self.kafka.is_some());
+            for note in checked.map_err(|message| CliError::usage(format!("{}: {message}", self.scenario)))? {
+                notes.extend((!notes.contains(&note)).then_some(note));
+            }
+        }
+        let kafka = self.kafka.as_deref().map(KafkaInstallation::find).transpose()?;
+        notes.iter().for_each(|note| eprintln!("note: {note}"));
+        let (history, mut results) = (HistoryRecorder::start(), Vec::new());
+        for Variant { name, scenario } in variants {
+            let program = kafka.as_ref().map_or("gregor".into(), |kafka| format!("Apache Kafka {}", kafka.version));
+            let variant = name.as_ref().map(|name| format!(" for {name}")).unwrap_or_default();
+            eprintln!("starting {} of {program}{variant}", results::counted(scenario.cluster.nodes().len(), "node"));
+            results.push((name, Box::pin(self.run_after_baseline(scenario, kafka.clone(), &history)).await?));
+        }
+        match self.output {
+            OutputFormat::Table => self.print_table(&results),
+            OutputFormat::Json => self.print_document(&results)?,
+        }
+        let has_passed = results.iter().all(|(_, outcome)| outcome.failure.is_none());
+        let failure = if results.iter().any(|(_, outcome)| jobs::is_unusable(outcome)) { 2 } else { 1 };
+        Ok(ExitCode::from(if has_passed { 0 } else { failure }))
+    }
+
+    /// Runs a scenario, after a run without faults on another cluster if its service needs one.
+    async fn run_after_baseline(
+        &self,
+        mut scenario: Scenario,
+        kafka: Option<KafkaInstallation>,
+        history: &HistoryRecorder,
+    ) -> Result<RunOutcome, CliError> {
+        if scenario.service().is_some() && kafka.is_none() {
+            scenario = service::with_short_waits(&scenario);
+        }
+        if jobs::needs_baseline(&scenario) {
+            let mut measured = self.run_variant(jobs::without_faults(&scenario), kafka.clone(), history).await?;
+            if measured.failure.is_some() {
+                jobs::blame_baseline(&mut measured);
+                return Ok(measured);
+            }
+            jobs::expect_outputs_of(&mut scenario, &measured);
+        }
+        self.run_variant(scenario, kafka, history).await
+    }
+
+    /// Runs a scenario in a temporary directory. The nodes are killed however the run ends.
+    async fn run_variant(
+        &self,
+        scenario: Scenario,
+        kafka: Option<KafkaInstallation>,
+        history: &HistoryRecorder,
+    ) -> Result<RunOutcome, CliError> {
+        let signals = task::TerminationSignals::install()?;
+        let ports = self.base_port.map_or(PortChoice::Free, PortChoice::Base);
+        let (spec, security) = (scenario.cluster.clone(), SecurityFlags::default());
+        let plan = ClusterPlan { spec, ports, security, has_proxy: true, kafka };
+        let cluster = TemporaryCluster::create(&plan, false).await?;
+        let nodes = Nodes::new(&cluster.supervisor);
+        let result = runtime::select! {
+            () = signals.received() => Err(CliError::new("the run was interrupted")),
+            judged = Box::pin(with_service::play(&scenario, &nodes, self.output)), if scenario.service().is_some() => judged,
+            played = phases::play(&scenario, &nodes, self.output), if scenario.service().is_none() => {
+                played.map(|played| judgement::judge(&scenario, &history.take(), played))
+            }
+        };
+        if !self.keep && result.as_ref().is_ok_and(|outcome| outcome.failure.is_none()) {
+            cluster.destroy().await?;
+        } else {
+            eprintln!("The logs and data of the nodes are kept in {}", cluster.keep().await?.display());
+        }
+        result
+    }
+
+    fn print_table(&self, all: &[(Option<String>, RunOutcome)]) {
+        let stem = Path::new(&self.scenario).file_stem().unwrap_or_default().to_string_lossy();
+        let heading = if all.iter().any(|(variant, _)| variant.is_some()) { "VARIANT" } else { "SCENARIO" };
+        let row = |(variant, outcome): &(Option<String>, RunOutcome)| {
+            let label = variant.clone().unwrap_or_else(|| stem.to_string());
+            (label, outcome.outcomes, results::status(outcome.failure.as_ref()))
+        };
+        println!("\n{}", results::outcomes_table(heading, &all.iter().map(row).collect::<Vec<_>>()));
+        for (variant, outcome) in all {
+            let prefix = variant.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
+            print!("{}", results::wrap(&format!("{prefix}{}", self.verdict(outcome)), ""));
+            print!("{}", results::service_explanation(outcome.service.as_ref(), ""));
+        }
+    }
+
+    fn print_document(&self, all: &[(Option<String>, RunOutcome)]) -> Result<(), CliError> {
+        let result = |(variant, outcome): &(Option<String>, RunOutcome)| {
+            serde_json::json!({
+                "scenario": self.scenario,
+                "variant": variant,
+                "passed": outcome.failure.is_none(),
+                "violations": outcome.violations(),
+                "faults_injected": outcome.faults_injected(),
+                "outcomes": outcome.outcomes,
+                "omitted_steps": outcome.omitted_steps,
+                "verdict": self.verdict(outcome),
+                "explanation": outcome.service.as_ref().map(|summary| &summary.explanation),
+            })
+        };
+        print_json(&serde_json::json!({ "results": all.iter().map(result).collect::<Vec<_>>() }))
+    }
+
+    /// Returns the result in one sentence, which does not blame or credit gregor's server for what Kafka did.
+    fn verdict(&self, outcome: &RunOutcome) -> String {
+        match &outcome.failure {
+            None if outcome.service.is_some() => "Passed: the service kept its promise.".into(),
+            None => "Passed: the client history violates no invariant, and every outcome is as expected.".into(),
+            Some(failure) if failure.kind == FailureKind::Violation && self.kafka.is_some() => {
+                format!("Kafka or gregor's client violated {}: {}.", failure.name, failure.what)
+            }
+            Some(_) => outcome.verdict(),
+        }
+    }
+}
+
+/// Loads a scenario file, or else a built-in scenario.
+fn load(source: &str) -> Result<ScenarioFile, CliError> {
+    let loaded = if source.ends_with(".toml") || Path::new(source).is_file() {
+        loading::load_file(source)
+    } else {
+        let (name, text) = token::builtin_scenario(source).map_err(CliError::usage)?;
+        loading::load_text(name, text)
+    };
+    loaded.map_err(|error| CliError::usage(error.to_string()))
+}

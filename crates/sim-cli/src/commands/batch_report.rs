@@ -1,0 +1,445 @@
+//! Pure. The results of `gregor sim run` and `gregor sim sweep` as text, Markdown and JSON.
+
+use super::results::{self, OutcomeTable, counted, escape_markdown, wrap};
+use serde_json::{Value, json};
+use sim::{
+    batch::{self, folder, selection::SelectedScenario},
+    external::ServiceSummary,
+    scenario::fault,
+    search::{
+        driver::JobResult,
+        token::{ReplayToken, SWARM},
+    },
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
+
+/// The most seeds of one variant that get a row each.
+const SEED_ROWS_MAX: usize = 5;
+/// The most runs that get a row each.
+const RUN_ROWS_MAX: usize = 40;
+/// The most seeds or directories that a sentence lists.
+const LISTED_MAX: usize = 8;
+/// Explains a table that has one row for several runs.
+const WORST_VALUES: &str = "Each value is the worst of its runs: the fewest acknowledged, the highest of the others.";
+
+/// Explains a sweep that misses a limit on an outage.
+const OUTAGES_IN_SWEEP: &str = "Random faults can be longer than those of the file, and can overlap. To judge only what \
+                                happens to the records, sweep a copy without the limits on outages.";
+
+/// One run of a batch.
+pub struct FinishedRun<'a> {
+    /// The scenario, unless it was generated from the seed.
+    pub selected: Option<&'a SelectedScenario>,
+    /// The result.
+    pub done: JobResult,
+    /// The run directory, if one was written.
+    pub folder: Option<PathBuf>,
+}
+
+impl FinishedRun<'_> {
+    /// Returns the short name of the scenario.
+    pub fn name(&self) -> &str {
+        self.selected.map_or(SWARM, |selected| &selected.name)
+    }
+
+    /// Returns the name of the variant.
+    pub fn variant(&self) -> Option<&str> {
+        self.selected.and_then(|selected| selected.variant.as_deref())
+    }
+
+    /// Names the run in words: its scenario, variant and seed.
+    pub fn describe(&self) -> String {
+        results::describe_run(self.name(), self.variant(), self.done.job.seed)
+    }
+
+    /// Returns whether the run is one of a user's service, which only its recording can repeat.
+    pub fn has_service(&self) -> bool {
+        self.selected.is_some_and(|selected| selected.scenario.service().is_some())
+    }
+
+    /// Returns the word at the end of the run's row.
+    pub fn status(&self) -> &'static str {
+        if self.done.other_hash.is_some() { results::BUG } else { results::status(self.done.outcome.failure.as_ref()) }
+    }
+
+    /// Returns the result in one sentence.
+    pub fn verdict(&self) -> String {
+        let hash = &self.done.outcome.hash;
+        let leak = |other| format!("Bug in gregor: the run is not deterministic: its hashes are {hash} and {other}.");
+        self.done.other_hash.as_ref().map_or_else(|| results::verdict(&self.done.outcome), leak)
+    }
+
+    /// Returns the verdict, and then the cause of each missed expectation.
+    pub fn explanation(&self) -> Vec<String> {
+        let outcome = &self.done.outcome;
+        let missed = outcome.findings.iter().filter(|one| outcome.missed.iter().any(|miss| miss.name == one.outcome));
+        // A service has its own explanation.
+        let missed = missed.filter(|_| !self.has_service());
+        [self.verdict()].into_iter().chain(missed.map(results::paragraph)).collect()
+    }
+
+    /// Returns the argument of `gregor sim replay`.
+    fn replay(&self) -> Option<String> {
+        let token = || (!self.has_service()).then(|| ReplayToken::of(&self.done.job).to_string());
+        self.folder.as_ref().map(|path| path.display().to_string()).or_else(token)
+    }
+
+    /// Returns the command that replays the run. A run with a service needs its directory for that.
+    pub fn replay_command(&self) -> Option<String> {
+        Some(format!("gregor sim replay {}", results::quoted(&self.replay()?)))
+    }
+
+    /// Returns the run as an element of `results`.
+    fn result(&self) -> Value {
+        let JobResult { job, outcome, .. } = &self.done;
+        let mut result = json!({
+            "scenario": self.name(),
+            "title": self.selected.map(|selected| &selected.scenario.title),
+            "seed": job.seed,
+            "variant": self.variant(),
+            "passed": !self.done.has_failed(),
+            "violations": outcome.violations(),
+            "faults_injected": outcome.faults_injected(),
+            "outcomes": outcome.outcomes,
+            "verdict": self.verdict(),
+            "missed": outcome.missed,
+            "findings": outcome.findings,
+            "omitted_steps": outcome.omitted_steps,
+            "withheld_faults": outcome.withheld_faults,
+            "unguaranteed_partitions": outcome.unguaranteed_partitions,
+            "exemptions": outcome.exemptions,
+            "hash": outcome.hash,
+            "replay": self.replay(),
+        });
+        if let Some(ServiceSummary { explanation, warnings, inconclusive, .. }) = &outcome.service {
+            result["service"] =
+                json!({ "explanation": explanation, "warnings": warnings, "inconclusive": inconclusive });
+        }
+        result
+    }
+
+    /// Returns the run as an element of `failures`.
+    fn failure(&self) -> Value {
+        let JobResult { job, outcome, other_hash } = &self.done;
+        let failure = outcome.failure.as_ref();
+        json!({
+            "scenario": self.name(),
+            "seed": job.seed,
+            "variant": self.variant(),
+            "kind": failure.map(|failure| failure.kind),
+            "name": failure.map(|failure| &failure.name),
+            "message": failure.map(|failure| &failure.what),
+            "at_seconds": failure.map(|failure| failure.at_seconds),
+            "after_faults": failure.map(|failure| failure.after_faults),
+            "is_deterministic": other_hash.is_none(),
+            "replay": if self.has_service() { self.replay() } else { Some(ReplayToken::of(job).to_string()) },
+            "folder": self.folder.as_ref().map(|path| path.display().to_string()),
+        })
+    }
+}
+
+/// The results of a batch.
+pub struct BatchReport<'a> {
+    /// The subcommand: `run` or `sweep`.
+    pub command: &'static str,
+    /// The runs, by scenario, variant and seed.
+    pub runs: Vec<FinishedRun<'a>>,
+    /// The run directories that earlier commands wrote for the same scenarios.
+    pub earlier_folders: Vec<PathBuf>,
+    /// Why the command fails apart from its runs, each in one sentence.
+    pub problems: Vec<String>,
+    /// What the page of a CI job says below the results, each as a paragraph.
+    pub notes: Vec<String>,
+    /// The real time that the batch took, in seconds.
+    pub seconds: f64,
+}
+
+impl<'a> BatchReport<'a> {
+    /// Orders the results as `scenarios` are.
+    pub fn new(command: &'static str, scenarios: &'a [SelectedScenario], mut all: Vec<JobResult>) -> Self {
+        let index = |done: &JobResult| scenarios.iter().position(|selected| selected.source == done.job.source);
+        all.sort_by_cached_key(|done| (index(done), done.job.seed, done.job.source.clone()));
+        let run = |done: JobResult| {
+            let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
+            FinishedRun { selected: index(&done).map(|index| &scenarios[index]), done, folder }
+        };
+        Self {
+            command,
+            runs: all.into_iter().map(run).collect(),
+            earlier_folders: Vec::new(),
+            problems: Vec::new(),
+            notes: Vec::new(),
+            seconds: 0.0,
+        }
+    }
+
+    /// Returns the runs of each variant.
+    fn variants(&self) -> impl Iterator<Item = &[FinishedRun<'a>]> {
+        self.runs.chunk_by(|one, other| (one.name(), one.variant()) == (other.name(), other.variant()))
+    }
+
+    /// Returns the failed runs, in groups of one variant and one kind of failure.
+    pub fn failures(&self) -> Vec<Vec<&FinishedRun<'a>>> {
+        let mut all = Vec::new();
+        for runs in self.variants() {
+            let mut groups = BTreeMap::<_, Vec<_>>::new();
+            for run in runs.iter().filter(|run| run.done.has_failed()) {
+                let name = run.done.outcome.failure.as_ref().map(|failure| &failure.name);
+                groups.entry((run.status(), name, run.done.other_hash.is_some())).or_default().push(run);
+            }
+            all.extend(groups.into_values());
+        }
+        all
+    }
+
+    fn is_sweep(&self) -> bool {
+        self.command == "sweep"
+    }
+
+    /// Returns the scenario if all runs are of one file.
+    fn only_scenario(&self) -> Option<&SelectedScenario> {
+        let first = self.runs.first()?;
+        first.selected.filter(|_| self.runs.iter().all(|run| run.name() == first.name()))
+    }
+
+    /// Returns whether the table has a row for each variant, and not for each run.
+    fn is_aggregated(&self) -> bool {
+        self.is_sweep() || self.runs.len() > RUN_ROWS_MAX || self.variants().any(|runs| runs.len() > SEED_ROWS_MAX)
+    }
+
+    fn table(&self) -> OutcomeTable {
+        let by_variant = self.only_scenario().is_some_and(|selected| selected.variant.is_some());
+        let row = |runs: &[FinishedRun<'_>]| {
+            let name = (!by_variant).then(|| runs[0].name());
+            let label = name.into_iter().chain(runs[0].variant()).collect::<Vec<_>>().join(" ");
+            let has = |status: &&str| runs.iter().any(|run| run.status() == *status);
+            let status = [results::BUG, results::ERROR, results::FAIL].into_iter().find(has).unwrap_or(results::OK);
+            (label, batch::worst(runs.iter().map(|run| run.done.outcome.outcomes)), status)
+        };
+        let is_aggregated = self.is_aggregated();
+        let groups: Vec<_> = if is_aggregated { self.variants().collect() } else { self.runs.chunks(1).collect() };
+        let rows: Vec<_> = groups.iter().copied().map(row).collect();
+        let table = OutcomeTable::new(if by_variant { "VARIANT" } else { "SCENARIO" }, &rows);
+        if !is_aggregated {
+            return table.with_column("SEED", self.runs.iter().map(|run| run.done.job.seed.to_string()).collect());
+        }
+        let passed = |runs: &&[FinishedRun<'_>]| format!("{}/{}", runs.len() - failed(runs), runs.len());
+        table.with_column("PASSED", groups.iter().map(passed).collect())
+    }
+
+    /// Returns a sentence for each step that did not happen, and one for all those of generated timelines.
+    fn omissions(&self) -> Vec<String> {
+        let (mut sentences, mut generated) = (Vec::new(), 0);
+        for runs in self.variants() {
+            if self.is_sweep() || runs[0].selected.is_none_or(|selected| selected.scenario.generated.is_some()) {
+                generated += runs.iter().map(|run| run.done.outcome.omitted_steps.len()).sum::<usize>();
+                continue;
+            }
+            let mut steps = BTreeMap::<_, Vec<_>>::new();
+            for run in runs {
+                run.done.outcome.omitted_steps.iter().for_each(|step| steps.entry(step).or_default().push(run));
+            }
+            steps.values_mut().for_each(|runs| runs.dedup_by_key(|run| run.done.job.seed));
+            sentences.extend(steps.iter().map(|(step, runs)| format!("Omitted in {}: {step}.", describe_runs(runs))));
+        }
+        let mut withheld = BTreeMap::<&str, u64>::new();
+        for (kind, count) in self.runs.iter().flat_map(|run| &run.done.outcome.withheld_faults) {
+            *withheld.entry(kind).or_default() += count;
+        }
+        let without_target = generated.saturating_sub(withheld.values().sum::<u64>() as usize);
+        if without_target > 0 {
+            let steps = counted(without_target, "random step");
+            sentences.push(format!("Omitted {steps}, for lack of a target or a condition."));
+        }
+        if !withheld.is_empty() {
+            let counts: Vec<String> = withheld.iter().map(|(kind, count)| format!("{kind}={count}")).collect();
+            let advice = " This sweep says nothing about them: `gregor sim check` shows what they cost.";
+            let advice = if self.runs[0].selected.is_some() { advice } else { "" };
+            let counts = counts.join(" ");
+            sentences.push(format!("Withheld faults that the configuration may not survive: {counts}.{advice}"));
+        }
+        sentences
+    }
+
+    /// Returns how often each kind of fault was injected.
+    fn injected_faults(&self) -> BTreeMap<&str, u64> {
+        let mut injected: BTreeMap<&str, u64> = fault::ALL.iter().map(|spec| (spec.name, 0)).collect();
+        for (kind, count) in self.runs.iter().flat_map(|run| &run.done.outcome.faults) {
+            *injected.entry(kind).or_default() += count;
+        }
+        injected
+    }
+
+    /// Returns the number of runs in which each exemption applied.
+    fn exemptions(&self) -> BTreeMap<&str, u64> {
+        let mut runs = BTreeMap::<&str, u64>::new();
+        for name in self.runs.iter().flat_map(|run| run.done.outcome.exemptions.keys()) {
+            *runs.entry(name).or_default() += 1;
+        }
+        runs
+    }
+
+    fn sum(&self, value: impl Fn(&JobResult) -> f64) -> f64 {
+        self.runs.iter().map(|run| value(&run.done)).sum()
+    }
+
+    fn count(&self, has: impl Fn(&JobResult) -> bool) -> usize {
+        self.runs.iter().filter(|run| has(&run.done)).count()
+    }
+
+    fn totals(&self) -> String {
+        let faults = counted(self.injected_faults().values().sum::<u64>(), "fault");
+        format!("{}, {} failed, {faults} injected", counted(self.runs.len(), "run"), failed(&self.runs))
+    }
+
+    /// Formats the results for a terminal. With `twice`, each run was executed twice.
+    pub fn text(&self, twice: bool) -> String {
+        let mut text = self.only_scenario().map_or(String::new(), |only| wrap(&only.scenario.title, "") + "\n");
+        text += &self.table().text();
+        text.extend(self.is_aggregated().then(|| wrap(WORST_VALUES, "")));
+        for runs in self.failures() {
+            text += &format!("\n{} {}\n", runs[0].status(), describe_runs(&runs));
+            text.extend(runs[0].explanation().iter().map(|paragraph| wrap(paragraph, "  ")));
+            text += &results::service_explanation(runs[0].done.outcome.service.as_ref(), "  ");
+            text.extend(runs[0].replay_command().map(|command| format!("  replay: {command}\n")));
+            let report = |path: &PathBuf| format!("  report: {}\n", path.join(folder::REPORT).display());
+            text.extend(runs[0].folder.as_ref().map(report));
+        }
+        text.push('\n');
+        for runs in self.variants().filter(|runs| runs[0].has_service()) {
+            text += &format!("{}: failed {} of {}\n", runs[0].name(), failed(runs), runs.len());
+            let warnings = runs.iter().filter_map(|run| run.done.outcome.service.as_ref()).flat_map(|it| &it.warnings);
+            let warnings: BTreeSet<&String> = warnings.collect();
+            text.extend(warnings.into_iter().map(|warning| wrap(&format!("Warning: {warning}."), "")));
+        }
+        let misses_outage = |done: &JobResult| done.outcome.missed.iter().any(|missed| missed.name.is_time());
+        text.extend((self.is_sweep() && self.count(misses_outage) > 0).then(|| wrap(OUTAGES_IN_SWEEP, "")));
+        text.extend(self.omissions().iter().map(|sentence| wrap(sentence, "")));
+        if !self.earlier_folders.is_empty() {
+            let paths = listed(self.earlier_folders.iter().map(|path| path.display().to_string()).collect());
+            text += &wrap(&format!("From earlier runs, not from this one: {paths}"), "");
+        }
+        let injected = self.injected_faults().into_iter().filter(|(_, count)| *count > 0);
+        let injected: Vec<String> = injected.map(|(kind, count)| format!("{kind}={count}")).collect();
+        if self.is_sweep() && !injected.is_empty() {
+            text += &wrap(&format!("faults: {}", injected.join(" ")), "");
+        }
+        let exemptions: Vec<String> = self.exemptions().iter().map(|(name, runs)| format!("{name}={runs}")).collect();
+        if self.is_sweep() && !exemptions.is_empty() {
+            text += &wrap(&format!("runs in which an exemption excused a check: {}", exemptions.join(" ")), "");
+        }
+        if twice {
+            let different = self.count(|done| done.other_hash.is_some());
+            let same = self.runs.len() - different;
+            text += &format!("determinism check (each run executed twice): {same} identical, {different} different\n");
+        }
+        let minutes = self.sum(|done| done.outcome.virtual_seconds) / 60.0;
+        let cpu = self.sum(|done| done.outcome.cpu_seconds) * if twice { 2.0 } else { 1.0 };
+        let (totals, seconds) = (self.totals(), self.seconds);
+        text + &format!("{totals}; {minutes:.1} virtual minutes in {seconds:.1} s ({cpu:.1} CPU seconds)\n")
+    }
+
+    /// Formats the results for the page of a CI job. Empty lines separate them from other contents of the file.
+    pub fn markdown(&self) -> String {
+        let mut text = format!("\n### gregor sim {}: {}\n\n", self.command, self.totals());
+        text.extend(self.only_scenario().map(|only| escape_markdown(&only.scenario.title) + "\n\n"));
+        text.extend(self.problems.iter().map(|problem| format!("**FAIL:** {}\n\n", escape_markdown(problem))));
+        text += &(self.table().markdown() + "\n");
+        text.extend(self.is_aggregated().then(|| format!("{WORST_VALUES}\n\n")));
+        for runs in self.failures() {
+            text += &format!("#### {} {}\n\n", runs[0].status(), escape_markdown(&describe_runs(&runs)));
+            text.extend(runs[0].explanation().iter().map(|paragraph| escape_markdown(paragraph) + "\n\n"));
+            let of_service = results::service_explanation(runs[0].done.outcome.service.as_ref(), "    ");
+            text.extend((!of_service.is_empty()).then(|| of_service + "\n"));
+            text.extend(runs[0].replay_command().map(|command| format!("Replay: `{command}`\n\n")));
+        }
+        text.extend(self.omissions().iter().chain(&self.notes).map(|sentence| escape_markdown(sentence) + "\n\n"));
+        text
+    }
+
+    /// Returns the results as one JSON document. With `twice`, each run was executed twice.
+    pub fn document(&self, twice: bool) -> Value {
+        let failures = self.runs.iter().filter(|run| run.done.has_failed());
+        json!({
+            "results": self.runs.iter().map(FinishedRun::result).collect::<Vec<_>>(),
+            "runs": self.runs.len(),
+            "failed": failed(&self.runs),
+            "problems": self.problems,
+            "run_twice": twice,
+            "not_deterministic": self.count(|done| done.other_hash.is_some()),
+            "virtual_minutes": self.sum(|done| done.outcome.virtual_seconds) / 60.0,
+            "acknowledged": self.runs.iter().filter_map(|run| run.done.outcome.outcomes.acknowledged).sum::<u64>(),
+            "runs_with_leader_change": self.count(|done| done.outcome.leader_changes > 0),
+            "faults_injected": self.injected_faults(),
+            "runs_with_exemption": self.exemptions(),
+            "failures": failures.map(FinishedRun::failure).collect::<Vec<_>>(),
+            "cpu_seconds": self.sum(|done| done.outcome.cpu_seconds),
+            "seconds": self.seconds,
+        })
+    }
+}
+
+fn failed(runs: &[FinishedRun<'_>]) -> usize {
+    runs.iter().filter(|run| run.done.has_failed()).count()
+}
+
+/// Names the first of some runs of one variant, and lists the seeds of the others.
+fn describe_runs(runs: &[&FinishedRun<'_>]) -> String {
+    let mut seeds: Vec<_> = runs.iter().map(|run| results::seed_text(run.name(), run.done.job.seed)).collect();
+    seeds.dedup();
+    let others = seeds.split_off(1);
+    match others.len() {
+        0 => runs[0].describe(),
+        1 => format!("{} (also seed {})", runs[0].describe(), listed(others)),
+        _ => format!("{} (also seeds {})", runs[0].describe(), listed(others)),
+    }
+}
+
+/// Lists the first items, and counts the rest.
+fn listed(mut items: Vec<String>) -> String {
+    let rest = items.split_off(items.len().min(LISTED_MAX));
+    let list = items.join(", ");
+    if rest.is_empty() { list } else { format!("{list} and {} more", rest.len()) }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use history::outcomes::Outcomes;
+    use sim::{
+        built_in::BuiltIn,
+        run::{FailureKind, RunFailure, RunOutcome},
+        scenario::Scenario,
+        search::token::SimJob,
+    };
+
+    pub fn selected() -> [SelectedScenario; 1] {
+        let (source, name, variant) = ("a<b.toml#1".into(), "a<b".into(), Some("producer.acks=1".into()));
+        [SelectedScenario { source, name, variant, scenario: Scenario::default() }]
+    }
+
+    /// Returns a run that lost as many records as its seed.
+    pub fn result(seed: u64, kind: Option<FailureKind>) -> JobResult {
+        // A report has replay tokens.
+        BuiltIn { code_version: "00000000", scenarios: &[] }.install();
+        let failure = |kind| RunFailure { kind, what: "a \"b\" & c\u{7}".into(), ..RunFailure::default() };
+        let outcomes = Outcomes { lost: Some(seed), ..Outcomes::default() };
+        let outcome = RunOutcome { failure: kind.map(failure), outcomes, ..RunOutcome::default() };
+        JobResult { job: SimJob { source: "a<b.toml#1".into(), seed, mutant: None }, outcome, other_hash: None }
+    }
+
+    #[test]
+    fn many_seeds_share_a_row_and_a_missed_expectation_does_not_hide_a_bug() {
+        let mut all: Vec<_> = (1..=5).map(|seed| result(seed, Some(FailureKind::Expectation))).collect();
+        all.extend([result(6, Some(FailureKind::Violation)), result(7, None)]);
+        let selected = selected();
+        let text = BatchReport::new("run", &selected, all).text(false);
+        assert!(text.contains("producer.acks=1     1/7     7  BUG\n"), "{text}");
+        assert!(text.contains("BUG a<b, producer.acks=1, seed 6\n  Bug in gregor"), "{text}");
+        assert!(text.contains("seed 1 (also seeds 2, 3, 4, 5)\n  This configuration misses"), "{text}");
+        assert_eq!(text.matches("replay: ").count(), 2, "{text}");
+    }
+}

@@ -1,0 +1,48 @@
+//! Shows the progress of runs in child processes.
+
+use crate::progress::Progress;
+use runtime::{task::block_on_real, time};
+use sim::search::driver::{self, JobPlan, JobProgress, JobResult};
+use std::{io, time::Duration};
+
+/// A progress line that counts runs, and estimates the remaining time.
+pub struct RunCounter {
+    /// The line on standard error.
+    pub line: Progress,
+    total: Option<usize>,
+    started_at: time::Instant,
+    deadline: Option<time::Instant>,
+}
+
+impl RunCounter {
+    /// Starts the line for a batch that ends after `total` runs or at the deadline, if those are known.
+    pub fn start(label: &str, total: Option<usize>, deadline: Option<time::Instant>) -> Self {
+        let counter = Self { line: Progress::start(label), total, started_at: time::now(), deadline };
+        counter.update(&JobProgress::default());
+        counter
+    }
+
+    /// Shows the counters.
+    pub fn update(&self, &JobProgress { done, failed }: &JobProgress) {
+        let mut message = match self.total {
+            Some(total) => format!("{done} of {total} runs done"),
+            None => format!("{done} runs done"),
+        };
+        if failed > 0 {
+            message += &format!(", {failed} failed");
+        }
+        let elapsed = self.started_at.elapsed().as_secs_f64();
+        let by_count = self.total.filter(|_| done > 0).map(|total| elapsed / done as f64 * total as f64 - elapsed);
+        let by_time = self.deadline.map(|deadline| deadline - time::now().min(deadline));
+        let left = by_count.into_iter().chain(by_time.as_ref().map(Duration::as_secs_f64)).reduce(f64::min);
+        message.extend(left.filter(|left| *left >= 1.0).map(|left| format!(", about {left:.0} s left")));
+        self.line.set(message);
+    }
+}
+
+/// Executes a plan with a progress line, and returns the results in the order in which the runs finished. The line
+/// counts no failures, because the caller expects them.
+pub fn execute(label: &str, plan: JobPlan) -> io::Result<Vec<JobResult>> {
+    let counter = RunCounter::start(label, plan.jobs.size_hint().1, plan.deadline);
+    block_on_real(driver::execute(plan, |progress, _| counter.update(&JobProgress { failed: 0, ..*progress })))
+}

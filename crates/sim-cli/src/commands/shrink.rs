@@ -1,0 +1,142 @@
+//! `gregor sim shrink`: minimizes the scenario of a failing run.
+
+use super::{
+    EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, cli_error, parallel,
+    replay::{LocatedRun, RunLocator},
+    results, services,
+};
+use crate::progress::Progress;
+use cli::output::{CliError, table};
+use runtime::{task::block_on_real, time};
+use sim::{
+    batch::{folder, minimize::Minimization, runner::ScenarioRunner},
+    loading,
+    run::{FailureKind, RunOutcome},
+    scenario::Scenario,
+    search::{
+        driver, shrink,
+        token::{ReplayToken, SimJob},
+    },
+};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
+
+/// How many times the minimized scenario must reproduce the failure.
+const CONFIRMATION_RUNS: usize = 3;
+
+/// The start of a result's title. Only a file with such a title is replaced.
+const MINIMIZED: &str = "Minimized from";
+
+/// The arguments of `gregor sim shrink`.
+#[derive(clap::Args)]
+#[command(after_help = "Examples:\n  gregor sim shrink gregor-runs/orders-sweep-7\n  gregor sim shrink orders.toml \
+                        --seed 2 --out small.toml\n  gregor sim shrink swarm:5bd1e9+ack-after-stepdown@3f2a9c1b")]
+pub struct ShrinkArgs {
+    #[command(flatten)]
+    run: RunLocator,
+    /// Output file for the minimized scenario
+    #[arg(long, value_name = "FILE", default_value = "shrunk.toml")]
+    out: PathBuf,
+    /// Time limit, in minutes
+    #[arg(long, default_value_t = 5)]
+    minutes: u32,
+    /// Number of parallel processes (default: the number of CPU cores)
+    #[arg(long)]
+    jobs: Option<usize>,
+}
+
+impl ShrinkArgs {
+    /// Minimizes the failing run, and writes the resulting scenario file.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        if self.out.extension().is_none_or(|extension| extension != "toml") {
+            return Err(CliError::usage(format!("--out {} is not a scenario: write a .toml file", self.out.display())));
+        }
+        let run = self.run.locate()?;
+        block_on_real(self.shrink(&run)).map(ExitCode::from)
+    }
+
+    async fn shrink(&self, run: &LocatedRun) -> Result<u8, CliError> {
+        let (job, scenario) = (&run.job, folder::with_run(run.variant.scenario.clone(), &run.job));
+        let runner = ScenarioRunner { parallel: parallel(self.jobs), mutant: job.mutant.clone() };
+        if loading::read_text(&self.out).is_ok_and(|text| !text.starts_with(&format!("title = \"{MINIMIZED}"))) {
+            return Err(CliError::usage(format!("{} exists: give --out another file", self.out.display())));
+        }
+        let limit = Duration::from_secs(60 * u64::from(self.minutes));
+        if scenario.service().is_some() {
+            let known = run.recorded_failure.clone().filter(|failure| failure.kind == FailureKind::Service);
+            let (titled, known) =
+                ((scenario, format!("{MINIMIZED}: {}", run.variant.scenario.title)), known.map(|it| it.name));
+            return services::shrink::minimize(titled, known, &self.out, time::now() + limit).await;
+        }
+        let progress = Progress::start("shrink");
+        progress.set("repeating the run");
+        let first = runner.run(std::slice::from_ref(&scenario), &|_| {}).await.map_err(cli_error)?.remove(0);
+        progress.suspend(|| print!("{}\n{}", run.describe(), results::wrap(&results::verdict(&first), "")));
+        let Some(failure) = first.failure.as_ref().filter(|failure| failure.kind != FailureKind::Scenario) else {
+            drop(progress);
+            return Ok(explain_refusal(&first));
+        };
+        let (fails, minutes) = (results::describe_failure(failure), results::counted(self.minutes, "minute"));
+        progress.suspend(|| println!("Searching for up to {minutes} for a smaller scenario that also {fails}."));
+        let deadline = time::now() + limit;
+        let search = Minimization { runner, job, failure, deadline };
+        let mut shrinker = shrink::Shrinker::new(scenario.clone());
+        let show = |shrinker: &shrink::Shrinker| {
+            let (steps, duration) = (results::counted(shrinker.best.timeline.len(), "step"), shrinker.best.duration);
+            progress.set(format!("{} candidates tried; the best has {steps} in {duration}", shrinker.evaluated));
+        };
+        let is_complete = search.reduce(&mut shrinker, &show).await.map_err(cli_error)?;
+        progress.set("replacing times with conditions");
+        let best = search.replace_times_with_conditions(shrinker.best.clone()).await.map_err(cli_error)?;
+        let best = folder::with_run(best, job);
+        let minimized = Scenario { title: format!("{MINIMIZED} {}, which {fails}", run.describe()), ..best };
+        folder::write(&self.out, minimized.to_toml().as_bytes()).await.map_err(cli_error)?;
+        progress.set("confirming the result");
+        let reruns =
+            search.runner.run(&vec![minimized.clone(); CONFIRMATION_RUNS], &|_| {}).await.map_err(cli_error)?;
+        let reproduced = reruns.iter().filter(|outcome| search.has_same_failure(outcome)).count();
+        drop(progress);
+        println!("\n{}", comparison_table((&scenario, &first), (&minimized, &reruns[0])));
+        let reason = if is_complete { "no further reduction is possible" } else { "the time limit expired" };
+        println!("Tried {}: {reason}.", results::counted(shrinker.evaluated, "candidate"));
+        println!("The result {fails} in {reproduced} of {CONFIRMATION_RUNS} runs.");
+        let source = folder::relative(&self.out).to_string_lossy().into_owned();
+        let token = ReplayToken::of(&SimJob { source: source.clone(), ..job.clone() }).to_string();
+        let argument = results::quoted(if job.mutant.is_some() { &token } else { &source });
+        println!("wrote:  {}\nreplay: gregor sim replay {argument}", self.out.display());
+        println!("pin:    gregor sim pin {argument} --name NAME");
+        Ok(if reproduced == CONFIRMATION_RUNS { 0 } else { EXIT_NOT_REPRODUCED })
+    }
+}
+
+/// Prints why a run is not minimized, and returns the exit code.
+fn explain_refusal(outcome: &RunOutcome) -> u8 {
+    if driver::process_failure(outcome).is_some() {
+        return EXIT_INTERNAL_ERROR;
+    }
+    match outcome.failure {
+        Some(_) => {
+            println!("Not minimized: a scenario that is too small would fail in the same way. Correct the file.")
+        }
+        None => println!("Not minimized: the run does not fail."),
+    }
+    EXIT_NOT_REPRODUCED
+}
+
+/// Returns a table that compares the original scenario with the minimized one.
+fn comparison_table(before: (&Scenario, &RunOutcome), after: (&Scenario, &RunOutcome)) -> String {
+    let row = |label: &str, measure: &dyn Fn(&Scenario, &RunOutcome) -> String| {
+        vec![label.to_owned(), measure(before.0, before.1), measure(after.0, after.1)]
+    };
+    let mut rows = vec![
+        row("faults injected", &|_, outcome| outcome.faults_injected().to_string()),
+        row("timeline steps", &|scenario, _| scenario.timeline.len().to_string()),
+        row("duration", &|scenario, _| scenario.duration.to_string()),
+        row("clients", &|scenario, _| scenario.clients().count().to_string()),
+        row("partitions", &|scenario, _| scenario.topics.iter().map(|topic| topic.partitions).sum::<i32>().to_string()),
+        row("brokers", &|scenario, _| scenario.cluster.brokers.to_string()),
+    ];
+    for name in before.1.missed.iter().map(|missed| missed.name) {
+        rows.push(row(name.key(), &|_, run| run.outcomes.get(name).map_or("-".into(), |value| name.format(value))));
+    }
+    table(&["METRIC", "BEFORE", "AFTER"], &rows)
+}

@@ -1,0 +1,14 @@
+//! End-to-end tests of the program `gregor-sim`, and the built-in scenarios. They mostly compute.
+
+#![allow(clippy::disallowed_methods, reason = "these tests use real files and processes")]
+
+mod check;
+mod commands;
+mod scenarios;
+mod search;
+
+/// Returns the path of `gregor-sim`. The shell of `.cargo/rustc` drops Cargo's variable, whose name has a hyphen.
+fn program() -> std::path::PathBuf {
+    let tests = std::env::current_exe().expect("the test program has a path");
+    tests.parent().expect("the test program is in the directory deps").with_file_name("gregor-sim")
+}
