@@ -2,9 +2,10 @@
 //!
 //! This module reads no file and no environment variable: the caller that starts the broker does that.
 
+use collections::SortedMap;
 use metadata::{config::Properties, image::supported_metadata_versions, record::FeatureRange};
 use protocol::ids::BrokerId;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// The bind address and the advertised address of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub struct BrokerConfig {
     /// The name of the listener that also serves other brokers and the controllers.
     pub inter_broker_listener: String,
     /// The `host:port` of each controller in `controller.quorum.voters`.
-    pub controllers: BTreeMap<BrokerId, String>,
+    pub controllers: SortedMap<BrokerId, String>,
     /// The `host:port` of some controllers whose ids are unknown: `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<String>,
     /// The static broker configuration.

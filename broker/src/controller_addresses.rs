@@ -3,16 +3,14 @@
 //! A broker with `controller.quorum.voters` uses exactly those while the quorum is static. Otherwise it learns the voters
 //! from the controllers (KIP-853).
 
+use collections::SortedMap;
 use protocol::{ids::BrokerId, messages::DescribeClusterResponse};
 use requests::address::{host_and_port, is_loopback};
 use runtime::sync::watch;
-use std::{
-    collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The `host:port` of each controller, by node id.
-pub type Voters = BTreeMap<BrokerId, String>;
+pub type Voters = SortedMap<BrokerId, String>;
 
 /// A controller that has claimed to lead the quorum, and its Raft term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,6 +14,7 @@ pub use shard::{Shard, TransactionalShard, UncommittedResult};
 
 use crate::replica_manager::ReplicaManager;
 use bytes::Bytes;
+use collections::SortedMap;
 use metadata::{
     delta::MetadataChanges,
     image::{Image, TopicImage},
@@ -28,7 +29,7 @@ use runtime::{
     sync::{Lock, LockRank},
     task,
 };
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 /// A state machine whose durable state is one partition of an internal topic (Kafka's `CoordinatorShard`).
 ///
@@ -152,7 +153,7 @@ pub struct CoordinatorRuntime<S: CoordinatorShard> {
     config: Arc<S::Config>,
     load_bytes: usize,
     partitions: Arc<ReplicaManager>,
-    shards: Lock<BTreeMap<PartitionIndex, Arc<Shard<S>>>>,
+    shards: Lock<SortedMap<PartitionIndex, Arc<Shard<S>>>>,
 }
 
 impl<S: CoordinatorShard> CoordinatorRuntime<S> {
@@ -163,7 +164,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             config: Arc::new(config),
             load_bytes,
             partitions,
-            shards: Lock::new(LockRank::ShardMap, BTreeMap::new()),
+            shards: Lock::new(LockRank::ShardMap, SortedMap::new()),
         }
     }
 
@@ -187,7 +188,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         let mut closed = Vec::new();
         {
             let mut shards = self.shards.lock();
-            let led: BTreeMap<PartitionIndex, _> = topic
+            let led: SortedMap<PartitionIndex, _> = topic
                 .into_iter()
                 .flat_map(|topic| topic.partitions().map(move |(partition, state)| (topic.id, partition, state)))
                 .filter(|(_, _, state)| state.leader == Some(self.node_id))

@@ -10,12 +10,13 @@
 //! consumer's those of a principal that holds more than its own.
 
 use crate::partition::idle::{ChangedReplicas, IdleWatch};
+use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MonotonicMillis, Offset, PartitionIndex, TopicId},
 };
 use requests::authorizer::Principal;
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, sync::Arc};
 
 /// The session epoch of a request that creates a session (`FetchMetadata.INITIAL_EPOCH`).
 const INITIAL_EPOCH: i32 = 0;
@@ -134,11 +135,11 @@ struct Session {
     last_used: MonotonicMillis,
     /// The partitions in read order. A partition that returned records moves to the end, so that none starves
     /// (KIP-227).
-    partitions: BTreeMap<u64, CachedPartition>,
+    partitions: SortedMap<u64, CachedPartition>,
     /// The partitions that fetches skip. They keep their places in the read order.
-    idle: BTreeMap<u64, (CachedPartition, IdleWatch)>,
+    idle: SortedMap<u64, (CachedPartition, IdleWatch)>,
     changes: Arc<ChangedReplicas>,
-    positions: BTreeMap<SessionPartition, u64>,
+    positions: SortedMap<SessionPartition, u64>,
     next_position: u64,
 }
 
@@ -147,9 +148,9 @@ struct Session {
 pub struct FetchSessionCache {
     slots: usize,
     bytes_max: usize,
-    sessions: BTreeMap<i32, Session>,
+    sessions: SortedMap<i32, Session>,
     /// The share of each owner that has a session.
-    shares: BTreeMap<SessionOwner, CacheShare>,
+    shares: SortedMap<SessionOwner, CacheShare>,
     bytes: usize,
     evictions: u64,
 }
@@ -250,7 +251,14 @@ impl Session {
 impl FetchSessionCache {
     /// Creates an empty cache for up to `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub fn new(slots: usize) -> Self {
-        Self { slots, bytes_max: BYTES_MAX, sessions: BTreeMap::new(), shares: BTreeMap::new(), bytes: 0, evictions: 0 }
+        Self {
+            slots,
+            bytes_max: BYTES_MAX,
+            sessions: SortedMap::new(),
+            shares: SortedMap::new(),
+            bytes: 0,
+            evictions: 0,
+        }
     }
 
     /// Returns the number of sessions.
@@ -340,10 +348,10 @@ impl FetchSessionCache {
             epoch: INITIAL_EPOCH + 1,
             created: now,
             last_used: now,
-            partitions: BTreeMap::new(),
-            idle: BTreeMap::new(),
+            partitions: SortedMap::new(),
+            idle: SortedMap::new(),
             changes: Arc::default(),
-            positions: BTreeMap::new(),
+            positions: SortedMap::new(),
             next_position: 0,
         };
         for (tp, params, last_sent) in params {
@@ -467,7 +475,7 @@ impl FetchSessionCache {
             return true;
         }
         let claim = if new.is_privileged() { 0 } else { self.share(&new.owner).bytes + new.bytes };
-        let mut held: BTreeMap<_, _> = self.shares.iter().map(|(owner, share)| (owner, share.bytes)).collect();
+        let mut held: SortedMap<_, _> = self.shares.iter().map(|(owner, share)| (owner, share.bytes)).collect();
         let mut candidates: Vec<_> = self.sessions.iter().collect();
         candidates.sort_by_cached_key(|(_, it)| (!it.is_idle(now), Reverse(held[&it.owner]), it.last_used));
         let mut evicted = Vec::new();

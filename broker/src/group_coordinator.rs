@@ -14,6 +14,7 @@ pub use protocol::{coordinator::partition_for, topic_name::OFFSETS_TOPIC};
 
 use crate::coordinator::{CoordinatorRuntime, Shard};
 use crate::replica_manager::ReplicaManager;
+use collections::SortedSet;
 use groups::{
     assignors::Assignor,
     classic,
@@ -29,7 +30,7 @@ use metadata::{
     record::ConfigResource,
 };
 use protocol::{error_code::ErrorCode, ids::BrokerId};
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use timeouts::TimeoutLimits;
 
 /// The group coordinator's part of the broker configuration.
@@ -129,9 +130,9 @@ impl GroupCoordinator {
             }
         }
         let name = |topic: &TopicImage| TopicName::from(&*topic.name);
-        let deleted: BTreeSet<TopicName> = changes.topics_removed.values().map(name).collect();
+        let deleted: SortedSet<TopicName> = changes.topics_removed.values().map(name).collect();
         let new = changes.topics_created.iter().copied().chain(changes.partitions.iter().map(|tp| tp.topic_id));
-        let mut changed: BTreeSet<TopicName> = new.filter_map(|id| image.topic(id)).map(name).collect();
+        let mut changed: SortedSet<TopicName> = new.filter_map(|id| image.topic(id)).map(name).collect();
         changed.extend(changes.topics_removed.values().map(name));
         if changed.is_empty() {
             return;

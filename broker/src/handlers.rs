@@ -94,6 +94,7 @@ use crate::{
 };
 use ::metadata::image::Image;
 use auto_creation::AutoTopicCreation;
+use collections::SortedSet;
 use producer_ids::ProducerIdManager;
 use protocol::frame::{FrameError, RequestHead, decode_body};
 use requests::{
@@ -104,7 +105,7 @@ use requests::{
     quotas::QuotaManager,
 };
 use runtime::sync::{Lock, LockRank};
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 use tracing::Instrument;
 use view::ClusterView;
 
@@ -164,7 +165,7 @@ pub struct Services {
 
 /// Removes duplicate elements from a request: a client could otherwise multiply a large response by repeating one name.
 fn distinct<T, K: Ord>(mut elements: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     elements.retain(|element| seen.insert(key(element)));
     elements
 }

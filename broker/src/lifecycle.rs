@@ -13,6 +13,7 @@ use crate::{
     failure::BrokerFailure,
     metadata_cache::MetadataCache,
 };
+use collections::SortedMap;
 use metadata::record::{Endpoint, FeatureRange};
 use protocol::{
     error_code::ErrorCode,
@@ -30,7 +31,6 @@ use runtime::{
 };
 use state::{LifecyclePhase, LifecycleState, LifecycleStep};
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -53,7 +53,7 @@ pub struct RegistrationInfo {
     /// The advertised listeners.
     pub listeners: Vec<Endpoint>,
     /// The supported range of levels for each feature.
-    pub features: BTreeMap<String, FeatureRange>,
+    pub features: SortedMap<String, FeatureRange>,
     /// The broker's rack, if configured.
     pub rack: Option<String>,
     /// The ids of the broker's log directories.

@@ -14,6 +14,7 @@ use crate::{
     failure::BrokerFailure, partition::context::monotonic_now,
 };
 use bytes::Bytes;
+use collections::SortedMap;
 use connection::{ClientError, Connection, ConnectionOptions};
 use metadata::{
     delta::{Delta, MetadataChanges},
@@ -32,7 +33,6 @@ use runtime::{
 };
 use selector::ControllerSelector;
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicI64, Ordering},
@@ -154,7 +154,7 @@ impl MetadataCache {
             () = shutdown.requested() => return Ok(()),
         };
         let mut selector = ControllerSelector::new(ids, rand::next(), monotonic_now());
-        let mut connections = BTreeMap::new();
+        let mut connections = SortedMap::new();
         // The timeouts include the round trip only after every controller has failed, so failover from one unresponsive
         // controller is fast.
         let mut round_trip = Duration::ZERO;
@@ -205,7 +205,7 @@ impl MetadataCache {
     async fn fetch(
         &self,
         source: &MetadataSource,
-        connections: &mut BTreeMap<BrokerId, Connection>,
+        connections: &mut SortedMap<BrokerId, Connection>,
         (target, address): (BrokerId, &str),
         round_trip: Duration,
     ) -> Result<MetadataFetchResponse, MetadataFetchError> {

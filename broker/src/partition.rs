@@ -36,6 +36,7 @@ use crate::event::ReplicaEvent;
 use crate::metrics::ReplicaTraffic;
 use appending::AckError;
 use changes::{ChangeTracker, TrackedLog};
+use collections::SortedMap;
 use config::{ReplicaConfig, ThrottledRoles};
 use context::{QueuedIsrProposal, ReplicaContext, monotonic_now};
 use isr::{IsrProposal, IsrResponse};
@@ -49,7 +50,6 @@ use state::{
     AlterPartitionResult, PartitionState, PartitionUpdate, ReplicaEffects, ReplicaRole, RoleTransition,
     initial_high_watermark,
 };
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +81,7 @@ struct Replica {
     producers_seeded: Option<u64>,
     /// The number of times that the log moved to another log directory.
     moves: u64,
-    loads: BTreeMap<BrokerId, prefetching::FollowerPrefetch>,
+    loads: SortedMap<BrokerId, prefetching::FollowerPrefetch>,
     /// When corruption was last reported to the controller, if the log is corrupt. The readable part of the log stays
     /// in use until the metadata shows that another replica has all committed records.
     corruption_reported_at: Option<MonotonicMillis>,
@@ -512,7 +512,7 @@ impl Replica {
             truncations: 0,
             producers_seeded: None,
             moves: 0,
-            loads: BTreeMap::new(),
+            loads: SortedMap::new(),
             corruption_reported_at: None,
             is_frozen: false,
             unfrozen: Arc::default(),

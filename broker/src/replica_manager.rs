@@ -28,6 +28,7 @@ use crate::partition::{
     config::{ReplicaConfig, ThrottledRoles, log_config},
 };
 use crate::topic_configs::TopicConfigCache;
+use collections::{SortedMap, SortedSet};
 use metadata::config::Properties;
 use metadata::config::effective::{ConfigLayers, broker_long};
 use metadata::image::{Image, PartitionImage};
@@ -38,7 +39,6 @@ use protocol::ids::{
 use runtime::disk::{DirectoryLock, Disk};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
 use runtime::{reachable, task};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use storage::{Checkpoint, LogError};
@@ -103,7 +103,7 @@ struct Checkpoints {
     log_starts: Checkpoint,
     first_dirty_offsets: Checkpoint,
     /// The logs that exist but could not be opened. Their checkpoint entries are retained.
-    unopened: BTreeMap<(String, PartitionIndex), OpenFailure>,
+    unopened: SortedMap<(String, PartitionIndex), OpenFailure>,
     /// Whether one of those logs could not be marked as corrupt, in which case no clean shutdown file may be written.
     is_any_unmarked: bool,
     /// The offset in the metadata checkpoint, once this process has written one.
@@ -138,22 +138,22 @@ enum HostedPartition {
 
 #[derive(Default)]
 struct ReplicaMap {
-    hosted: BTreeMap<TopicPartition, HostedPartition>,
+    hosted: SortedMap<TopicPartition, HostedPartition>,
     /// The names of the partition directories that are being created.
-    creating: BTreeSet<String>,
+    creating: SortedSet<String>,
     /// The number of creation attempts started, which is also the id of the latest.
     creations: u64,
     load: creation::DirectoryLoad,
     /// The logs that were loaded at startup and are not yet matched to the metadata.
-    unclaimed: BTreeMap<TopicPartition, Arc<Partition>>,
+    unclaimed: SortedMap<TopicPartition, Arc<Partition>>,
     /// The replicas whose log could not be opened or created, each with whether a repair only needs disk space.
-    without_log: BTreeMap<TopicPartition, bool>,
+    without_log: SortedMap<TopicPartition, bool>,
     /// The replicas in `without_log` for which a creation retry is scheduled.
-    retried: BTreeSet<TopicPartition>,
+    retried: SortedSet<TopicPartition>,
     /// The replica of each log directory to which metadata is being applied.
-    updating: BTreeMap<usize, Arc<Partition>>,
+    updating: SortedMap<usize, Arc<Partition>>,
     /// The replicas that have missed metadata because their disk was stalled.
-    deferred: BTreeSet<TopicPartition>,
+    deferred: SortedSet<TopicPartition>,
     /// Whether the task that updates the `deferred` replicas is running.
     is_catching_up: bool,
     /// Whether the metadata contains the registration of this incarnation.
@@ -164,9 +164,9 @@ struct ReplicaMap {
 /// The state of replica moves between log directories.
 #[derive(Default)]
 struct Moves {
-    in_progress: BTreeMap<TopicPartition, moving::ReplicaMove>,
+    in_progress: SortedMap<TopicPartition, moving::ReplicaMove>,
     /// The requested log directory of each replica that does not exist here yet.
-    preferred: BTreeMap<TopicPartition, usize>,
+    preferred: SortedMap<TopicPartition, usize>,
     /// The moves that the last shutdown interrupted: topic, partition and target directory.
     interrupted: Vec<(String, PartitionIndex, usize)>,
 }
@@ -249,7 +249,7 @@ impl ReplicaManager {
 
     /// Returns the assigned replicas that have no usable log, each with whether a restart with more disk space would
     /// repair it.
-    pub fn without_log(&self) -> BTreeMap<TopicPartition, bool> {
+    pub fn without_log(&self) -> SortedMap<TopicPartition, bool> {
         self.replicas.lock().without_log.clone()
     }
 
@@ -418,11 +418,11 @@ impl ReplicaManager {
 #[derive(Default)]
 struct ConfigChanges {
     all_topics: bool,
-    topics: BTreeSet<String>,
+    topics: SortedSet<String>,
 }
 
 impl ConfigChanges {
-    fn new(changed: &BTreeSet<ConfigResource>, local: BrokerId) -> Self {
+    fn new(changed: &SortedSet<ConfigResource>, local: BrokerId) -> Self {
         let mut reconfigured = Self::default();
         for resource in changed {
             match resource {
@@ -437,7 +437,7 @@ impl ConfigChanges {
     }
 
     fn all() -> Self {
-        Self { all_topics: true, topics: BTreeSet::new() }
+        Self { all_topics: true, topics: SortedSet::new() }
     }
 
     fn is_empty(&self) -> bool {

@@ -8,12 +8,12 @@ use crate::handlers::Services;
 use crate::metrics::{Counter, ReplicaTraffic};
 use crate::partition::{Partition, context::monotonic_now};
 use crate::replica_manager::ReplicaManager;
+use collections::SortedMap;
 use metadata::config::ElectionConfig;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::BrokerId;
 use requests::exposition::{MetricWriter, NO_LABELS};
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ const TOPIC_COUNTS: [TopicCount; 7] = [
 ];
 
 fn topics(out: &mut MetricWriter<'_>, replicas: &[Arc<Partition>]) -> fmt::Result {
-    let mut by_topic: BTreeMap<&str, [u64; TOPIC_COUNTS.len()]> = BTreeMap::new();
+    let mut by_topic: SortedMap<&str, [u64; TOPIC_COUNTS.len()]> = SortedMap::new();
     for replica in replicas {
         for (sum, (_, _, count)) in by_topic.entry(replica.topic()).or_default().iter_mut().zip(TOPIC_COUNTS) {
             *sum += count(replica.traffic()).get();

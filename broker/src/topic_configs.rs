@@ -3,15 +3,13 @@
 //! It never changes a configuration. Produce reads it for every batch, and the replica manager for every replica
 //! that it creates or loads, so a lookup must be cheap: resolving a topic reads about thirty keys.
 
+use collections::SortedMap;
 use metadata::{
     config::{Properties, TopicConfig},
     image::Image,
 };
 use runtime::sync::{Lock, LockRank};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-};
+use std::sync::{Arc, Weak};
 
 /// The configurations of the topics that were looked up since the last metadata change.
 pub struct TopicConfigCache {
@@ -22,7 +20,7 @@ pub struct TopicConfigCache {
 #[derive(Default)]
 struct Resolved {
     image: Weak<Image>,
-    by_topic: BTreeMap<Arc<str>, Arc<TopicConfig>>,
+    by_topic: SortedMap<Arc<str>, Arc<TopicConfig>>,
 }
 
 impl TopicConfigCache {
@@ -35,7 +33,7 @@ impl TopicConfigCache {
     pub fn get(&self, image: &Arc<Image>, topic: &Arc<str>) -> Arc<TopicConfig> {
         let mut resolved = self.resolved.lock();
         if resolved.image.as_ptr() != Arc::as_ptr(image) {
-            *resolved = Resolved { image: Arc::downgrade(image), by_topic: BTreeMap::new() };
+            *resolved = Resolved { image: Arc::downgrade(image), by_topic: SortedMap::new() };
         }
         let config = resolved
             .by_topic

@@ -62,6 +62,7 @@ use crate::cluster::Cluster;
 use crate::retry::Backoff;
 use crate::wire::millis_on_wire;
 use call::Destination;
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -73,7 +74,6 @@ use protocol::messages::{
     DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest, MetadataRequest, topic_name,
 };
 use runtime::{rand, time};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The backoff between retries of a request.
@@ -91,7 +91,7 @@ pub(crate) const CONTROLLER_ENDPOINTS: i8 = 2;
 const NAMES_OR_IDS_MIN_VERSION: i16 = 6;
 
 /// The result for each topic, group or partition of a call, by name.
-pub type AdminResults<T> = BTreeMap<String, Result<T, ClientError>>;
+pub type AdminResults<T> = SortedMap<String, Result<T, ClientError>>;
 
 /// An admin client for one cluster. Cheap to clone.
 #[derive(Clone)]
@@ -119,7 +119,7 @@ impl Admin {
     ) -> Result<AdminResults<CreatedTopic>, ClientError> {
         let deadline = time::now() + self.timeout;
         let mut results = AdminResults::new();
-        let mut remaining: BTreeMap<&str, &NewTopic> =
+        let mut remaining: SortedMap<&str, &NewTopic> =
             topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
         let mut failures = 0u32;
         loop {
@@ -149,7 +149,7 @@ impl Admin {
     /// When no broker responds. An error for a single topic is returned in that topic's result.
     pub async fn create_partitions(
         &self,
-        counts: &BTreeMap<String, i32>,
+        counts: &SortedMap<String, i32>,
         validate_only: bool,
     ) -> Result<AdminResults<()>, ClientError> {
         let deadline = time::now() + self.timeout;
@@ -183,7 +183,7 @@ impl Admin {
     pub async fn delete_topics(&self, topics: &[String]) -> Result<AdminResults<()>, ClientError> {
         let deadline = time::now() + self.timeout;
         let mut results = AdminResults::new();
-        let mut remaining: BTreeSet<&str> = topics.iter().map(String::as_str).collect();
+        let mut remaining: SortedSet<&str> = topics.iter().map(String::as_str).collect();
         let mut failures = 0u32;
         loop {
             let request = |version| {
@@ -295,7 +295,7 @@ impl Admin {
     /// When no broker responds. An error for a single resource is returned in that resource's description.
     pub async fn describe_configs(&self, resources: &[ConfigResource]) -> Result<Vec<ConfigDescription>, ClientError> {
         let deadline = time::now() + self.timeout;
-        let mut by_broker: BTreeMap<Option<BrokerId>, Vec<&ConfigResource>> = BTreeMap::new();
+        let mut by_broker: SortedMap<Option<BrokerId>, Vec<&ConfigResource>> = SortedMap::new();
         for resource in resources {
             by_broker.entry(resource.broker()).or_default().push(resource);
         }
@@ -323,15 +323,15 @@ impl Admin {
     /// When no broker responds. An error for a single resource is returned in that resource's result.
     pub async fn incremental_alter_configs(
         &self,
-        changes: &BTreeMap<ConfigResource, AlterConfigOps>,
+        changes: &SortedMap<ConfigResource, AlterConfigOps>,
         validate_only: bool,
-    ) -> Result<BTreeMap<ConfigResource, Result<(), ClientError>>, ClientError> {
+    ) -> Result<SortedMap<ConfigResource, Result<(), ClientError>>, ClientError> {
         let deadline = time::now() + self.timeout;
-        let mut by_broker: BTreeMap<Option<BrokerId>, Vec<_>> = BTreeMap::new();
+        let mut by_broker: SortedMap<Option<BrokerId>, Vec<_>> = SortedMap::new();
         for (resource, changes) in changes {
             by_broker.entry(resource.broker()).or_default().push(resource.to_alter(changes));
         }
-        let mut results = BTreeMap::new();
+        let mut results = SortedMap::new();
         for (broker, resources) in by_broker {
             let request =
                 IncrementalAlterConfigsRequest::default().with_resources(resources).with_validate_only(validate_only);

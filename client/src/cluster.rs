@@ -16,11 +16,11 @@ use crate::ClientError;
 use crate::connection::{Connection, ConnectionOptions};
 use crate::retry::Backoff;
 use crate::{PartitionName, now};
+use collections::{SortedMap, SortedSet};
 use pool::{ConnectAttemptId, ConnectionPool, PoolLookup};
 use protocol::ids::{BrokerId, TopicId};
 use runtime::sync::{Lock, LockRank, Notify, watch};
 use runtime::{rand, task, time};
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -108,11 +108,11 @@ struct State {
     view: ClusterView,
     pool: ConnectionPool<Connection>,
     /// The topics that each Metadata request includes.
-    tracked: BTreeSet<Arc<str>>,
+    tracked: SortedSet<Arc<str>>,
     /// Whether Metadata requests cover all topics.
     tracks_all: bool,
     /// The brokers whose latest connection attempt ended with [`ClientError::Authentication`].
-    rejections: BTreeMap<BrokerId, ClientError>,
+    rejections: SortedMap<BrokerId, ClientError>,
     /// Whether a connection to a broker has ever opened. From then on, a rejection may be temporary and is retried.
     has_connected: bool,
     refreshes_started: u64,
@@ -140,9 +140,9 @@ impl Cluster {
         let state = State {
             view: ClusterView::default(),
             pool,
-            tracked: BTreeSet::new(),
+            tracked: SortedSet::new(),
             tracks_all: false,
-            rejections: BTreeMap::new(),
+            rejections: SortedMap::new(),
             has_connected: false,
             refreshes_started: 0,
             closed: false,
@@ -236,13 +236,13 @@ impl Cluster {
     }
 
     /// Returns the names of the existing topics in the cached metadata that satisfy `predicate`. Sends no request.
-    pub fn topics_where(&self, mut predicate: impl FnMut(&str, &TopicMetadata) -> bool) -> BTreeSet<Arc<str>> {
+    pub fn topics_where(&self, mut predicate: impl FnMut(&str, &TopicMetadata) -> bool) -> SortedSet<Arc<str>> {
         let state = self.handle.shared.state.lock();
         state.view.existing().filter(|(name, topic)| predicate(name, topic)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns the cached partition count of each topic, omitting topics that do not exist. Sends no request.
-    pub fn partition_counts(&self, topics: &BTreeSet<Arc<str>>) -> BTreeMap<Arc<str>, i32> {
+    pub fn partition_counts(&self, topics: &SortedSet<Arc<str>>) -> SortedMap<Arc<str>, i32> {
         let state = self.handle.shared.state.lock();
         let count = |topic: &Arc<str>| {
             let known = state.view.existing_topic(topic)?;

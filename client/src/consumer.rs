@@ -47,6 +47,7 @@ use crate::cluster::{Cluster, Leader};
 use crate::wire::millis;
 use crate::{PartitionName, now};
 use bytes::Bytes;
+use collections::SortedMap;
 use completed_fetch::{CompletedFetch, FetchConfig};
 use group::GroupContext;
 use offsets::{EARLIEST, LATEST, ListedOffset};
@@ -55,7 +56,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, Wall
 use protocol::record_batch::{BatchError, RecordHeader, TimestampType};
 use runtime::sync::{AsyncMutex, Lock, LockRank, Notify};
 use runtime::{rand, time};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -174,7 +175,7 @@ struct State {
     /// Completed fetches that are not fully consumed, oldest first.
     fetch_buffer: VecDeque<BufferedFetch>,
     /// The number of consecutive request failures per broker.
-    failures: BTreeMap<BrokerId, u32>,
+    failures: SortedMap<BrokerId, u32>,
 }
 
 /// The buffered fetch result of one partition.
@@ -196,7 +197,7 @@ impl Consumer {
             group: options.group.as_ref().map(|group| GroupContext::new(group, options.retry_backoff)),
             is_closed: false,
             fetch_buffer: VecDeque::new(),
-            failures: BTreeMap::new(),
+            failures: SortedMap::new(),
         };
         let shared = Shared {
             cluster,
@@ -371,7 +372,7 @@ impl Consumer {
         &self,
         partitions: &[PartitionName],
         timeout: Duration,
-    ) -> Result<BTreeMap<PartitionName, Offset>, ClientError> {
+    ) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
         self.offsets_at(partitions, EARLIEST, timeout).await
     }
 
@@ -383,7 +384,7 @@ impl Consumer {
         &self,
         partitions: &[PartitionName],
         timeout: Duration,
-    ) -> Result<BTreeMap<PartitionName, Offset>, ClientError> {
+    ) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
         self.offsets_at(partitions, LATEST, timeout).await
     }
 
@@ -392,7 +393,7 @@ impl Consumer {
         partitions: &[PartitionName],
         timestamp: WallMillis,
         timeout: Duration,
-    ) -> Result<BTreeMap<PartitionName, Offset>, ClientError> {
+    ) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
         let pending = partitions.iter().map(|partition| (partition.clone(), timestamp)).collect();
         let listed = self.list_offsets(pending, timeout).await?;
         Ok(listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.offset?))).collect())
@@ -404,9 +405,9 @@ impl Consumer {
     /// See [`Consumer::beginning_offsets`].
     pub async fn offsets_for_times(
         &self,
-        timestamps: BTreeMap<PartitionName, WallMillis>,
+        timestamps: SortedMap<PartitionName, WallMillis>,
         timeout: Duration,
-    ) -> Result<BTreeMap<PartitionName, Option<OffsetAndTimestamp>>, ClientError> {
+    ) -> Result<SortedMap<PartitionName, Option<OffsetAndTimestamp>>, ClientError> {
         let listed = self.list_offsets(timestamps, timeout).await?;
         let found = listed.into_iter().map(|(partition, listed)| {
             let ListedOffset { timestamp, leader_epoch, .. } = listed;
@@ -418,15 +419,15 @@ impl Consumer {
     /// Sends ListOffsets requests, with retries, until every partition is resolved.
     async fn list_offsets(
         &self,
-        mut pending: BTreeMap<PartitionName, WallMillis>,
+        mut pending: SortedMap<PartitionName, WallMillis>,
         timeout: Duration,
-    ) -> Result<BTreeMap<PartitionName, ListedOffset>, ClientError> {
+    ) -> Result<SortedMap<PartitionName, ListedOffset>, ClientError> {
         let shared = &self.shared;
         let deadline = time::now() + timeout;
         for partition in pending.keys() {
             shared.cluster.track(&partition.topic);
         }
-        let mut listed = BTreeMap::new();
+        let mut listed = SortedMap::new();
         let mut failures = 0u32;
         loop {
             let round = time::timeout_at(deadline, shared.list_offsets_once(&mut pending, &mut listed)).await;
@@ -462,11 +463,11 @@ impl Shared {
     /// Sends one ListOffsets request per leader. Returns an error if any partition remains unresolved.
     async fn list_offsets_once(
         &self,
-        pending: &mut BTreeMap<PartitionName, WallMillis>,
-        listed: &mut BTreeMap<PartitionName, ListedOffset>,
+        pending: &mut SortedMap<PartitionName, WallMillis>,
+        listed: &mut SortedMap<PartitionName, ListedOffset>,
     ) -> Option<ClientError> {
         let mut last = None;
-        let mut by_leader: BTreeMap<BrokerId, Vec<(PartitionName, Leader, WallMillis)>> = BTreeMap::new();
+        let mut by_leader: SortedMap<BrokerId, Vec<(PartitionName, Leader, WallMillis)>> = SortedMap::new();
         for (partition, timestamp) in pending.iter() {
             match self.cluster.leader(partition) {
                 Some(leader) => {
@@ -544,7 +545,7 @@ impl BufferedFetch {
     }
 }
 
-fn timeout_error(pending: &BTreeMap<PartitionName, WallMillis>, after: Duration) -> ClientError {
+fn timeout_error(pending: &SortedMap<PartitionName, WallMillis>, after: Duration) -> ClientError {
     let address = pending.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     ClientError::Timeout { address, api: "ListOffsets", after, sent: true }
 }

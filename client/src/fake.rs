@@ -16,6 +16,7 @@ pub(crate) use group_admin::GROUP;
 pub(crate) use partition::FakePartition;
 
 use bytes::{Bytes, BytesMut};
+use collections::SortedMap;
 use protocol::api::{self, ApiKey, Plane};
 use protocol::error_code::ErrorCode;
 use protocol::frame::{FrameReader, parse_request_head};
@@ -23,7 +24,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use runtime::net::{Listener, Stream};
 use runtime::sync::{Lock, LockRank, Notify, Shutdown, ShutdownTrigger, shutdown};
 use runtime::{task, time};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,23 +62,23 @@ struct Shared {
 }
 
 struct State {
-    brokers: BTreeMap<BrokerId, RunningBroker>,
+    brokers: SortedMap<BrokerId, RunningBroker>,
     topic_id: TopicId,
-    partitions: BTreeMap<PartitionIndex, FakePartition>,
-    faults: BTreeMap<ApiKey, VecDeque<RequestFault>>,
+    partitions: SortedMap<PartitionIndex, FakePartition>,
+    faults: SortedMap<ApiKey, VecDeque<RequestFault>>,
     /// The broker, API key and version of every request received.
     requests: Vec<(BrokerId, ApiKey, i16)>,
     /// The highest supported version of ApiVersions.
     api_versions_max: i16,
     /// Overrides of the highest supported version of other APIs. `None` disables the API.
-    versions_max: BTreeMap<ApiKey, Option<i16>>,
+    versions_max: SortedMap<ApiKey, Option<i16>>,
     producer_ids: i64,
     group: group::FakeGroup,
     transactions: transactions::FakeTransactions,
     /// The number of upcoming all-topics metadata responses that omit [`TOPIC`], to simulate stale metadata.
     stale_listings: u32,
     /// The topics created by CreateTopics, with their partition counts.
-    created: BTreeMap<String, i32>,
+    created: SortedMap<String, i32>,
 }
 
 struct RunningBroker {
@@ -89,18 +90,18 @@ impl FakeCluster {
     /// Starts `brokers` brokers, numbered from 1. Broker 1 leads every partition of [`TOPIC`].
     pub(crate) async fn start(brokers: i32, partitions: i32) -> Self {
         let state = State {
-            brokers: BTreeMap::new(),
+            brokers: SortedMap::new(),
             topic_id: TopicId(uuid::Uuid::from_u128(17)),
             partitions: (0..partitions).map(|index| (PartitionIndex(index), FakePartition::new(BrokerId(1)))).collect(),
-            faults: BTreeMap::new(),
+            faults: SortedMap::new(),
             requests: Vec::new(),
             api_versions_max: 4,
-            versions_max: BTreeMap::new(),
+            versions_max: SortedMap::new(),
             producer_ids: 1000,
             group: group::FakeGroup::new(),
             transactions: transactions::FakeTransactions::new(),
             stale_listings: 0,
-            created: BTreeMap::new(),
+            created: SortedMap::new(),
         };
         let cluster = Self {
             shared: Arc::new(Shared { state: Lock::new(LockRank::FakeCluster, state), appended: Notify::new() }),

@@ -50,6 +50,7 @@ use crate::{PartitionName, now};
 use accumulator::{AccumulatorConfig, CompletedBatch, RecordAccumulator};
 use batch::RecordParts;
 use bytes::Bytes;
+use collections::SortedMap;
 use partitioner::StickyPartitioner;
 use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
@@ -58,7 +59,6 @@ use protocol::record_batch::RecordHeader;
 use protocol::transaction::TransactionVersion;
 use runtime::sync::{Lock, LockRank, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use runtime::{rand, task, time};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -232,7 +232,7 @@ struct Shared {
 
 struct State {
     batches: RecordAccumulator<Waiter>,
-    sticky: BTreeMap<Arc<str>, StickyPartitioner>,
+    sticky: SortedMap<Arc<str>, StickyPartitioner>,
     /// Whether a task is requesting a producer id.
     acquiring: bool,
     /// The reason why the producer accepts no more records.
@@ -274,7 +274,7 @@ impl Producer {
         });
         let capacity = options.buffer_bytes.min(Semaphore::MAX_PERMITS);
         let batches = RecordAccumulator::new(options.accumulator_config());
-        let state = State { batches, sticky: BTreeMap::new(), acquiring: false, stopped: None, transactions };
+        let state = State { batches, sticky: SortedMap::new(), acquiring: false, stopped: None, transactions };
         let shared = Arc::new(Shared {
             cluster,
             options,

@@ -1,8 +1,8 @@
 //! Pure. Conversions that several of the client's requests share.
 
 use crate::PartitionName;
+use collections::SortedMap;
 use protocol::messages::{StrBytes, TopicName, topic_name};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(crate) fn text(text: &str) -> StrBytes {
@@ -22,7 +22,7 @@ pub(crate) fn by_topic<'a, P, T>(
     partitions: impl Iterator<Item = (&'a PartitionName, P)>,
     topic: impl Fn(TopicName, Vec<P>) -> T,
 ) -> Vec<T> {
-    let mut topics: BTreeMap<&str, Vec<P>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<P>> = SortedMap::new();
     for (tp, entry) in partitions {
         topics.entry(&tp.topic).or_default().push(entry);
     }

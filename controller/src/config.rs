@@ -1,9 +1,10 @@
 //! The static configuration of a controller, read at startup.
 
 use crate::raft::{DynamicQuorumConfig, QuorumOptions};
+use collections::SortedMap;
 use metadata::{config::Properties, record::Record};
 use protocol::ids::BrokerId;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// The configuration of one controller node. [`ControllerConfig::new`] reads it from the node's properties.
 #[derive(Clone, Debug)]
@@ -22,7 +23,7 @@ pub struct ControllerConfig {
     pub bootstrap_records: Vec<Record>,
     /// `controller.quorum.voters`: the `host:port` of every controller, including this node. Empty if the quorum is
     /// dynamic.
-    pub voters: BTreeMap<BrokerId, String>,
+    pub voters: SortedMap<BrokerId, String>,
     /// This controller's identity and first contacts in a dynamic quorum.
     pub dynamic: DynamicQuorumConfig,
     /// This node's static configuration.
@@ -51,7 +52,7 @@ impl ControllerConfig {
         node_id: BrokerId,
         cluster_id: impl Into<String>,
         bind: impl Into<String>,
-        voters: BTreeMap<BrokerId, String>,
+        voters: SortedMap<BrokerId, String>,
         properties: Arc<Properties>,
     ) -> Self {
         let millis = |name: &str| Duration::from_millis(properties.unsigned(name));
@@ -97,7 +98,7 @@ mod tests {
     use super::*;
 
     fn config(properties: Properties) -> ControllerConfig {
-        let voters = BTreeMap::from([(BrokerId(1), "localhost:9093".to_owned())]);
+        let voters = SortedMap::from([(BrokerId(1), "localhost:9093".to_owned())]);
         ControllerConfig::new(BrokerId(1), "c", "0.0.0.0:9093", voters, Arc::new(properties))
     }
 

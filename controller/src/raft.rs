@@ -25,6 +25,7 @@ use crate::control::operations::ControllerFeatures;
 use admission::{Participation, VoterSet};
 use applied::AppliedMetadata;
 use bytes::Bytes;
+use collections::SortedMap;
 use contact::LeaderContact;
 use log_store::{LogOwner, LogStore};
 use network::{PeerOptions, SnapshotMessage};
@@ -48,7 +49,7 @@ use runtime::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use state_machine::StateMachine;
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 use thiserror::Error;
 use types::{ApplyResult, EncodedBytes, MetadataBatch, RaftTypes, Snapshot};
 use voter::{LocalVoter, LoggedVoters};
@@ -219,7 +220,7 @@ impl Raft {
 
     /// Queries the features that each other voter supports, and each observer that responds. `None` marks a voter that
     /// does not.
-    pub async fn features_of_peers(&self) -> BTreeMap<BrokerId, Option<ControllerFeatures>> {
+    pub async fn features_of_peers(&self) -> SortedMap<BrokerId, Option<ControllerFeatures>> {
         let members = self.members();
         let voters = members.voters().0.into_iter().filter(|id| *id != self.quorum.node_id).map(|id| (id, None));
         let responses = self.peers.statuses(&members).await.into_iter().map(|(id, status)| {

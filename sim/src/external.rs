@@ -1,9 +1,10 @@
 //! What a timeline needs of a user's service, which runs outside the simulation. The crate `service` implements it.
 
+use collections::SortedMap;
 use runtime::sync::Notify;
 use scenario::condition::Measure;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 /// The name of the failure of a service that cannot be tested, because it does not start or does not work.
 pub const UNUSABLE: &str = "unusable";
@@ -71,7 +72,7 @@ pub struct ServiceSummary {
     /// What the search derives its faults from.
     pub profile: ServiceProfile,
     /// The number of outputs that carry each id, by topic, without those that redelivery has added.
-    pub counts: BTreeMap<String, BTreeMap<String, u32>>,
+    pub counts: SortedMap<String, SortedMap<String, u32>>,
     /// The time that the simulation has lost against the wall clock, in seconds.
     pub lag_seconds: f64,
     /// Why a search counts the run neither as passed nor as failed.
@@ -98,7 +99,7 @@ pub struct Paragraph {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceProfile {
     /// The number of responses of each API that conditions count.
-    pub responses: BTreeMap<String, u64>,
+    pub responses: SortedMap<String, u64>,
     /// The number of Produce requests, of which those with `acks=0` have no response.
     pub produce_requests: u64,
     /// The first partition of each of the first Produce requests, such as `invoices-0`. It is empty for a request that

@@ -72,13 +72,13 @@ pub fn resolve(names: &str) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use collections::SortedSet;
     use instrumentation::sites::{SITES, SiteKind};
-    use std::collections::BTreeSet;
 
     #[test]
     fn catalogue_lists_each_mutant_of_the_code_once() {
         let sites = SITES.iter().filter(|site| site.kind == SiteKind::Mutant);
-        let declared: BTreeSet<&str> = sites.map(|site| site.name).collect();
+        let declared: SortedSet<&str> = sites.map(|site| site.name).collect();
         let mut listed: Vec<&str> = super::all().map(|mutant| mutant.name).collect();
         listed.sort_unstable();
         assert_eq!(listed, Vec::from_iter(declared));

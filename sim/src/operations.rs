@@ -6,13 +6,14 @@ use client::{
     admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigResource, ElectionType},
     cluster::Cluster,
 };
+use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, Offset},
 };
 use runtime::observe;
 use scenario::AdminOperation;
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// How long an operation waits for its response.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,7 +25,7 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn execute(operation: &AdminOperation, cluster: &Cluster) -> Result<(), String> {
     let admin = &Admin::new(cluster.clone(), ADMIN_TIMEOUT);
     let reassign = async |name: &PartitionName, target| {
-        first_error(admin.alter_partition_reassignments(&BTreeMap::from([(name.clone(), target)])).await)
+        first_error(admin.alter_partition_reassignments(&SortedMap::from([(name.clone(), target)])).await)
     };
     let result = match operation {
         AdminOperation::Elect(name) => elect(admin, ElectionType::Preferred, name).await,
@@ -33,7 +34,7 @@ pub async fn execute(operation: &AdminOperation, cluster: &Cluster) -> Result<()
         AdminOperation::Cancel(name) => reassign(name, None).await,
         AdminOperation::Move(name, broker_id) => return move_replica(admin, name, *broker_id).await,
         AdminOperation::Grow(topic, count) => {
-            first_error(admin.create_partitions(&BTreeMap::from([(topic.clone(), *count)]), false).await)
+            first_error(admin.create_partitions(&SortedMap::from([(topic.clone(), *count)]), false).await)
         }
         AdminOperation::Set(topic, configs) => set(admin, ConfigResource::Topic(topic.clone()), configs).await,
         AdminOperation::SetBroker(id, configs) => set(admin, ConfigResource::Broker(*id), configs).await,
@@ -47,7 +48,7 @@ pub async fn execute(operation: &AdminOperation, cluster: &Cluster) -> Result<()
 }
 
 /// The result of a request that has a result for each of its items.
-type ItemResults<K, V> = Result<BTreeMap<K, Result<V, ClientError>>, ClientError>;
+type ItemResults<K, V> = Result<SortedMap<K, Result<V, ClientError>>, ClientError>;
 
 fn first_error<K, V>(results: ItemResults<K, V>) -> Result<(), ClientError> {
     results?.into_values().try_for_each(|result| result.map(drop))
@@ -101,7 +102,7 @@ async fn throttle(admin: &Admin, topic: &str, bytes_per_s: Option<u64>) -> Resul
 
 async fn delete(admin: &Admin, name: &PartitionName, before: Option<Offset>) -> Result<(), ClientError> {
     observe::emit(|| ClientEvent::DeletionInvoked { tp: name.clone(), before });
-    for (tp, deleted) in admin.delete_records(&BTreeMap::from([(name.clone(), before)])).await? {
+    for (tp, deleted) in admin.delete_records(&SortedMap::from([(name.clone(), before)])).await? {
         let low_watermark = deleted?;
         observe::emit(|| ClientEvent::DeletionAcknowledged { tp, low_watermark });
     }

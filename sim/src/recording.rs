@@ -20,6 +20,7 @@ use crate::{
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
 use runtime::{
@@ -28,10 +29,7 @@ use runtime::{
     sync::{Lock, LockRank},
 };
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// The node id of entries that belong to neither a node nor a client: faults, operations and the verdict.
 pub const SIMULATOR: i32 = 0;
@@ -189,9 +187,9 @@ pub struct Recording {
     pub entries: Vec<RecordingEntry>,
     messages: messages::MessageTracker,
     /// The node or client id of each runtime node.
-    ids: BTreeMap<NodeId, i32>,
+    ids: SortedMap<NodeId, i32>,
     /// The names of all topics, including deleted ones.
-    names: BTreeMap<TopicId, String>,
+    names: SortedMap<TopicId, String>,
 }
 
 impl Recording {
@@ -240,7 +238,7 @@ impl Recording {
             RecordedEvent::HighWatermark { partition, log_end_offset: 1.., .. } => Some(partition.clone()),
             _ => None,
         });
-        let written: BTreeSet<String> = written.collect();
+        let written: SortedSet<String> = written.collect();
         entries.retain(|entry| match &entry.what {
             RecordedEvent::Committed { partition, .. }
             | RecordedEvent::HighWatermark { partition, .. }

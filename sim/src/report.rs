@@ -14,10 +14,10 @@ use crate::{
     report::summary::RunSummary,
     run::{Finding, RunFailure, RunOutcome},
 };
+use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
 use scenario::{Bounds, Scenario, TopicSpec};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
 
 const PAGE: &str = include_str!("report/report.html");
 const STYLES: [&str; 2] = [timeline::STYLE, include_str!("report/report.css")];
@@ -42,7 +42,8 @@ fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Valu
     let RunSummary { token, source, title, seed, variant, mutant, code_version, hash, .. } = summary;
     let times = |seconds: &[f64]| seconds.iter().copied().map(micros).collect::<Vec<_>>();
     let records = &outcome.record_times;
-    let topics: BTreeMap<_, _> = scenario.topics.iter().map(|topic| (&topic.name, settings(scenario, topic))).collect();
+    let topics: SortedMap<_, _> =
+        scenario.topics.iter().map(|topic| (&topic.name, settings(scenario, topic))).collect();
     json!({
         "token": token, "source": source, "title": title, "seed": seed, "variant": variant,
         "code_version": code_version, "hash": hash,
@@ -79,7 +80,7 @@ fn settings(scenario: &Scenario, topic: &TopicSpec) -> Vec<String> {
     };
     let producers = scenario.workloads.iter().filter(|load| load.kind.produces() && load.topic == topic.name);
     let producers = producers.filter(|_| scenario.service().is_none());
-    let acks: BTreeSet<&str> =
+    let acks: SortedSet<&str> =
         producers.map(|load| load.properties.get("acks").map_or("all", String::as_str)).collect();
     let mut settings: Vec<String> = acks.into_iter().map(|acks| format!("acks={acks}")).collect();
     settings.extend([
@@ -152,9 +153,9 @@ fn timeline(scenario: &Scenario, entries: &[RecordingEntry], setup_micros: i64) 
     let mut apis: Vec<&str> = Vec::new();
     let (mut messages, mut events, mut logs, mut states, mut processes, mut phases) =
         (Vec::new(), Vec::<Value>::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    let mut watermarks: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
-    let mut faults: BTreeMap<u32, Value> = BTreeMap::new();
-    let mut fetches: BTreeMap<i32, bool> = BTreeMap::new();
+    let mut watermarks: SortedMap<&str, Vec<Value>> = SortedMap::new();
+    let mut faults: SortedMap<u32, Value> = SortedMap::new();
+    let mut fetches: SortedMap<i32, bool> = SortedMap::new();
     let mut violating_event = None;
     for entry in entries {
         let (at, node) = (clock(entry.at), entry.node);

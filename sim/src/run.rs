@@ -10,6 +10,7 @@ use crate::{
     workloads::{self, ProgramUnderTest, RunningClients, SetupError},
     world::SimCluster,
 };
+use collections::SortedMap;
 use protocol::api::{self, Api, ApiKey};
 use runtime::{
     observe,
@@ -17,7 +18,6 @@ use runtime::{
 };
 use scenario::Scenario;
 use std::{
-    collections::BTreeMap,
     ops::Range,
     sync::{
         Arc,
@@ -152,7 +152,7 @@ struct Runner {
     /// The start of the timeline.
     began_at: u64,
     steps: timeline::StepState,
-    just_true: BTreeMap<usize, Vec<String>>,
+    just_true: SortedMap<usize, Vec<String>>,
     service: Option<ProgramUnderTest>,
     /// Why the cluster rejected the scenario.
     setup_error: Option<String>,
@@ -190,7 +190,7 @@ async fn play(
         scenario,
         began_at: 0,
         steps: timeline::StepState::default(),
-        just_true: BTreeMap::new(),
+        just_true: SortedMap::new(),
         service,
         setup_error: None,
         program_error: None,
@@ -218,7 +218,7 @@ pub fn request_point(api: &Api) -> String {
 }
 
 /// Returns how many requests of each API the run has sent, and how many of its messages have met a delay.
-fn message_points() -> BTreeMap<String, u64> {
+fn message_points() -> SortedMap<String, u64> {
     let counts = simulation::message_counts().into_iter().filter_map(|(key, counts)| {
         let api = api::find(ApiKey(key))?;
         Some([(request_point(api), counts.sent), (format!("delayed: {}", api.name), counts.held)])

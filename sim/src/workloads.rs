@@ -13,6 +13,7 @@ use client::{
     cluster::{Cluster, ClusterOptions},
     consumer::{ConsumerOptions, GroupOptions, IsolationLevel, OffsetResetStrategy},
 };
+use collections::SortedMap;
 use history::clients::{PendingOperations, emit_polled, emit_transaction, on_poll_error, with_topic_id};
 use protocol::{
     acl::{AclBinding, AclOperation, ResourceType, WILDCARD},
@@ -27,7 +28,6 @@ use runtime::{
 };
 use scenario::{AdminOperation, ClientOptions, Scenario, TopicSpec, Workload, WorkloadKind};
 use std::{
-    collections::BTreeMap,
     net::IpAddr,
     pin::Pin,
     sync::{
@@ -252,7 +252,7 @@ pub fn start(hosts: &mut impl ClientHosts, scenario: &Scenario) -> RunningClient
         transactors: Vec::new(),
     };
     let numbers = Arc::new(AtomicU32::new(1));
-    let (mut progresses, mut positions) = (BTreeMap::new(), 0..);
+    let (mut progresses, mut positions) = (SortedMap::new(), 0..);
     for (index, workload) in scenario.workloads.iter().enumerate() {
         let is_admin = workload.kind.is_operator() || workload.kind == WorkloadKind::Raw;
         let user = scenario.cluster.secured.then_some(if is_admin { ADMIN } else { APPLICATION });

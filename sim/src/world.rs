@@ -10,6 +10,7 @@ use crate::{
     recording::Recorder,
     world::nodes::{CLIENT_PORT, NodeSetup, node_address},
 };
+use collections::{SortedMap, SortedSet};
 use metadata::config::Properties;
 use node::{FormatOptions, Node, NodeError};
 use protocol::{
@@ -26,7 +27,6 @@ use runtime::{
 use scenario::{ClusterSpec, Scenario};
 use std::{
     cell::{Ref, RefCell},
-    collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     path::Path,
     rc::Rc,
@@ -88,33 +88,33 @@ pub struct SimCluster {
     has_operator: bool,
     /// The group of the selector `group coordinator`.
     first_group: Option<String>,
-    hosts: BTreeMap<i32, Host>,
-    clients: BTreeMap<i32, NodeId>,
+    hosts: SortedMap<i32, Host>,
+    clients: SortedMap<i32, NodeId>,
     /// The clients whose processes may be killed and restarted.
-    restartable: BTreeMap<i32, WorkloadClient>,
+    restartable: SortedMap<i32, WorkloadClient>,
     /// The clients that may stop for good, and have not.
-    departures: BTreeMap<i32, Departure>,
-    blocks: BTreeMap<(i32, i32), u32>,
-    link_delays: BTreeMap<(i32, i32), Vec<u64>>,
-    link_losses: BTreeMap<(i32, i32), Vec<u64>>,
-    bandwidths: BTreeMap<(i32, i32), Vec<u64>>,
-    clogs: BTreeMap<(i32, i32), u32>,
-    holds: BTreeMap<(i32, HoldPoint, ApiKey), Vec<u64>>,
-    clock_skews: BTreeMap<i32, Vec<(i64, i64)>>,
-    slowdowns: BTreeMap<i32, Vec<u64>>,
-    paused_clients: BTreeSet<i32>,
+    departures: SortedMap<i32, Departure>,
+    blocks: SortedMap<(i32, i32), u32>,
+    link_delays: SortedMap<(i32, i32), Vec<u64>>,
+    link_losses: SortedMap<(i32, i32), Vec<u64>>,
+    bandwidths: SortedMap<(i32, i32), Vec<u64>>,
+    clogs: SortedMap<(i32, i32), u32>,
+    holds: SortedMap<(i32, HoldPoint, ApiKey), Vec<u64>>,
+    clock_skews: SortedMap<i32, Vec<(i64, i64)>>,
+    slowdowns: SortedMap<i32, Vec<u64>>,
+    paused_clients: SortedSet<i32>,
     disks: disks::DiskFaultState,
     /// The server properties of each node.
-    properties: BTreeMap<i32, Properties>,
+    properties: SortedMap<i32, Properties>,
     shared: Rc<RefCell<RunObservers>>,
     violated: Arc<sync::Notify>,
     exited: Arc<sync::Notify>,
     changed: Arc<sync::Notify>,
     faults_started: u32,
     /// The controllers that have been removed from `controller.quorum.voters`.
-    removed_voters: BTreeSet<i32>,
+    removed_voters: SortedSet<i32>,
     dynamic_quorum: dynamic_quorum::DynamicQuorum,
-    lost: BTreeSet<BrokerId>,
+    lost: SortedSet<BrokerId>,
     /// The user's service, whose messages the conditions of the timeline then count.
     pub external: Option<Arc<dyn ExternalService>>,
 }
@@ -377,7 +377,7 @@ impl SimCluster {
     }
 
     /// Returns the ids of the nodes that are down.
-    pub fn down(&self) -> BTreeSet<i32> {
+    pub fn down(&self) -> SortedSet<i32> {
         self.hosts.iter().filter(|(_, host)| !host.running).map(|(id, _)| *id).collect()
     }
 

@@ -30,6 +30,7 @@ use crate::partition::{
     rejection::AppendRejection,
 };
 use bytes::BytesMut;
+use collections::SortedMap;
 use protocol::{
     compression::Compression,
     coordinator::{CoordinatorTime, Effects, Ticket},
@@ -43,7 +44,7 @@ use runtime::{
     time::{self, Instant},
 };
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
@@ -94,7 +95,7 @@ struct Active<S: CoordinatorShard> {
     /// The result of [`CoordinatorShard::undo`] for each record that may be uncommitted, with its operation's end.
     undo_log: VecDeque<(Offset, S::Record)>,
     /// Requests whose response depends on a later operation or a timeout.
-    waiting: BTreeMap<Ticket, oneshot::Sender<UncommittedResult<S::Response>>>,
+    waiting: SortedMap<Ticket, oneshot::Sender<UncommittedResult<S::Response>>>,
     tickets: u64,
     /// The records of [`Shard::update`]: applied already, and appended before any other record.
     deferred: Vec<S::Record>,
@@ -194,7 +195,7 @@ impl<S: CoordinatorShard> Shard<S> {
             return Err(ShardLoadError::NotLeader);
         }
         let (machine, deferred) = S::on_loaded(loader, &self.context, end, self.clock());
-        let (waiting, wakeup_at) = (BTreeMap::new(), None);
+        let (waiting, wakeup_at) = (SortedMap::new(), None);
         let active = Active {
             replica,
             machine,

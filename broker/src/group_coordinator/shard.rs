@@ -5,6 +5,7 @@ use super::{CoordinatorConfig, OFFSETS_TOPIC, partition_for, topics::ClusterTopi
 use crate::coordinator::{CoordinatorShard, Shard, ShardContext, ShardEffects};
 use crate::event::ReplicaEvent;
 use bytes::Bytes;
+use collections::SortedSet;
 use groups::{
     record::Record,
     shard::{DelayedResponse, GroupShard},
@@ -17,7 +18,7 @@ use protocol::{
     record_batch::{BatchHeader, EndTransactionMarker},
 };
 use runtime::{observe, sometimes};
-use std::{collections::BTreeSet, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 /// The groups and the counters of one replay.
 pub struct GroupLoader {
@@ -85,7 +86,7 @@ impl CoordinatorShard for GroupShard {
         });
         configure_groups(&mut groups, context);
         groups.loaded(clock);
-        let tombstones = groups.remove_deleted_topics(&BTreeSet::new(), &topics(context));
+        let tombstones = groups.remove_deleted_topics(&SortedSet::new(), &topics(context));
         if !tombstones.is_empty() {
             tracing::warn!(partition = %tp, offsets = tombstones.len(), "group coordinator deletes offsets of deleted topics");
         }

@@ -2,6 +2,7 @@
 
 use super::topic_regex;
 use crate::partition::context::CurrentImage;
+use collections::SortedSet;
 use groups::{
     consumer::{InvalidRegex, TopicSpec, Topics},
     ids::TopicName,
@@ -13,10 +14,7 @@ use requests::{
     context::RequestContext,
 };
 use runtime::task;
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 /// The topics of the image that is current at the first lookup, which happens under the shard's lock.
 ///
@@ -58,9 +56,9 @@ impl Topics for ClusterTopics<'_> {
 
     /// The regex must match the whole topic name. The client chooses what that costs, so the thread hands off its other
     /// tasks if it lasts. The shard's lock admits one such call at a time.
-    fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
+    fn matching(&self, regex: &str) -> Result<SortedSet<TopicName>, InvalidRegex> {
         task::may_block(|| {
-            let (mut compiled, mut matching) = (topic_regex::compile(regex)?, BTreeSet::new());
+            let (mut compiled, mut matching) = (topic_regex::compile(regex)?, SortedSet::new());
             for topic in self.image().topics() {
                 let may_describe = |request: &RequestContext| {
                     request.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name))

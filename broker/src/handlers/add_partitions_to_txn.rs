@@ -8,6 +8,7 @@ use super::{
     coordination::{fenced_for_version, producer},
     view::{is_internal, text},
 };
+use collections::SortedMap;
 use futures_util::future::join_all;
 use protocol::{
     error_code::ErrorCode,
@@ -22,7 +23,7 @@ use protocol::{
     },
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use transactions::{
     record::TransactionPartitions,
     shard::{AddMode, AddPartitions},
@@ -76,7 +77,7 @@ async fn add(
 ) -> AddPartitionsToTxnResult {
     let (id, producer) =
         (transaction.transactional_id.as_str(), producer(transaction.producer_id, transaction.producer_epoch));
-    let (mut partitions, mut rejected) = (TransactionPartitions::new(), BTreeMap::new());
+    let (mut partitions, mut rejected) = (TransactionPartitions::new(), SortedMap::new());
     for topic in &transaction.topics {
         let (indexes, count) = (
             partitions.entry(topic.name.as_str().into()).or_default(),

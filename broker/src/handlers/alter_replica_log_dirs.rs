@@ -5,6 +5,7 @@ use super::{
     context::{HandlerResult, RequestContext},
     locate::TopicRef,
 };
+use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::{PartitionIndex, TopicPartition},
@@ -15,7 +16,7 @@ use protocol::{
     },
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// Starts the moves and responds immediately. DescribeLogDirs reports their progress.
 pub(super) fn handle(
@@ -24,7 +25,7 @@ pub(super) fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> HandlerResult {
     let authorized = context.authorize(AclOperation::Alter, Resource::Cluster);
-    let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
+    let mut results: SortedMap<String, Vec<AlterReplicaLogDirPartitionResult>> = SortedMap::new();
     for directory in &request.dirs {
         for topic in &directory.topics {
             let topic_results = results.entry(topic.name.to_string()).or_default();

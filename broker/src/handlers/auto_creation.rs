@@ -6,6 +6,7 @@
 
 use super::{Services, context::RequestContext, forward, view::text};
 use crate::{config::ServerConfig, group_coordinator::OFFSETS_TOPIC};
+use collections::SortedSet;
 use metadata::config::Properties;
 use protocol::{
     error_code::ErrorCode,
@@ -20,7 +21,7 @@ use runtime::{
     sync::{Lock, LockRank},
     time::{self, Instant},
 };
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// The CreateTopics version sent to the controller.
 const VERSION: i16 = 7;
@@ -29,7 +30,7 @@ const INTERNAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tracks the topics for which this broker has a creation request in flight.
 pub(crate) struct AutoTopicCreation {
-    in_flight: Lock<BTreeSet<String>>,
+    in_flight: Lock<SortedSet<String>>,
 }
 
 /// The topic names that one task is creating. Dropping the guard removes them from the in-flight set.
@@ -41,7 +42,7 @@ struct InFlightGuard<'a> {
 impl AutoTopicCreation {
     /// Creates a manager with no requests in flight.
     pub(super) fn new() -> Self {
-        Self { in_flight: Lock::new(LockRank::AutoCreation, BTreeSet::new()) }
+        Self { in_flight: Lock::new(LockRank::AutoCreation, SortedSet::new()) }
     }
 
     /// Creates the topics with the broker's default partition count and replication factor, and waits until the

@@ -3,8 +3,8 @@
 //! As in `ConfigAdminManager.preprocess`, a per-broker configuration can be altered only through that broker, and every
 //! occurrence of a duplicate resource is rejected. Used by AlterConfigs and IncrementalAlterConfigs.
 
+use collections::SortedMap;
 use protocol::{error_code::ErrorCode, ids::BrokerId};
-use std::collections::BTreeMap;
 
 /// `ConfigResource.Type.BROKER`
 const BROKER: i8 = 4;
@@ -45,7 +45,7 @@ pub(super) fn merge<'a, R>(
     forwarded: Vec<R>,
     key: fn(&R) -> (i8, &str),
 ) {
-    let positions: BTreeMap<_, usize> = requested.zip(0..).collect();
+    let positions: SortedMap<_, usize> = requested.zip(0..).collect();
     for result in forwarded {
         if let Some(position) = positions.get(&key(&result)).copied() {
             results[position] = Some(result);
@@ -55,7 +55,7 @@ pub(super) fn merge<'a, R>(
 
 /// Returns, for each resource (type and name), the error that rejects it, or `None` if it may be forwarded.
 fn rejections(node_id: BrokerId, resources: &[(i8, &str)]) -> Vec<Option<(ErrorCode, String)>> {
-    let mut counts: BTreeMap<(i8, &str), usize> = BTreeMap::new();
+    let mut counts: SortedMap<(i8, &str), usize> = SortedMap::new();
     for resource in resources {
         *counts.entry(*resource).or_default() += 1;
     }

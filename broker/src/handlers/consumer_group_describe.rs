@@ -6,6 +6,7 @@ use super::{
     coordination::{committed, shard_for_nonempty},
     view::text,
 };
+use collections::SortedSet;
 use groups::consumer::{ConsumerGroupDescription, ConsumerMemberDescription, DescribedPartitions};
 use protocol::{
     error_code::ErrorCode,
@@ -17,7 +18,7 @@ use protocol::{
     },
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 /// Describes each group independently. A group that does not exist, or is not a consumer group, gets
 /// `GROUP_ID_NOT_FOUND`, and one with an assigned topic that the principal may not describe
@@ -52,7 +53,7 @@ async fn describe(
     let described = committed(services, pending).await?;
     let members = described.iter().flat_map(|group| &group.members);
     let assigned = members.flat_map(|member| member.assignment.iter().chain(&member.target));
-    for topic in assigned.map(|assigned| &assigned.topic).collect::<BTreeSet<_>>() {
+    for topic in assigned.map(|assigned| &assigned.topic).collect::<SortedSet<_>>() {
         context.authorize(AclOperation::Describe, Resource::Topic(topic))?;
     }
     Ok(described)

@@ -92,7 +92,7 @@ fn to_heartbeat(context: &RequestContext, request: &ConsumerGroupHeartbeatReques
 }
 
 fn respond(context: &RequestContext, result: &consumer::HeartbeatResponse) -> ResponseAction {
-    let topic = |(topic, partitions): (&TopicId, &std::collections::BTreeSet<PartitionIndex>)| {
+    let topic = |(topic, partitions): (&TopicId, &collections::SortedSet<PartitionIndex>)| {
         wire::TopicPartitions::default()
             .with_topic_id(topic.0)
             .with_partitions(partitions.iter().map(|partition| partition.0).collect())

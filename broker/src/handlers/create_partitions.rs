@@ -5,13 +5,13 @@ use super::{
     forward::{ForwardedRequest, Forwarder},
     view::text,
 };
+use collections::SortedSet;
 use protocol::{
     error_code::ErrorCode,
     messages::{
         CreatePartitionsRequest, CreatePartitionsResponse, create_partitions_response::CreatePartitionsTopicResult,
     },
 };
-use std::collections::BTreeSet;
 
 impl ForwardedRequest for CreatePartitionsRequest {
     fn timeout_ms(&self) -> Option<i32> {
@@ -23,7 +23,7 @@ impl ForwardedRequest for CreatePartitionsRequest {
         let response = forwarder.send(self).await;
         if !self.validate_only {
             let succeeded = |result: &&CreatePartitionsTopicResult| result.error_code == ErrorCode::None.code();
-            let grown: BTreeSet<&str> =
+            let grown: SortedSet<&str> =
                 response.results.iter().filter(succeeded).map(|result| result.name.as_str()).collect();
             let propagated = forwarder.wait_until(|image| {
                 let mut grown = self.topics.iter().filter(|topic| grown.contains(topic.name.as_str()));
@@ -40,7 +40,7 @@ impl ForwardedRequest for CreatePartitionsRequest {
 
     /// Returns a response with `error` for each distinct topic.
     fn error_response(&self, _version: i16, error: ErrorCode) -> CreatePartitionsResponse {
-        let names: BTreeSet<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
+        let names: SortedSet<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
         let result = |name| {
             CreatePartitionsTopicResult::default()
                 .with_name(name)

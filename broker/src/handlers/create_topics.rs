@@ -5,12 +5,12 @@ use super::{
     forward::{ForwardedRequest, Forwarder},
     view::text,
 };
+use collections::SortedSet;
 use protocol::{
     error_code::ErrorCode,
     ids::TopicId,
     messages::{CreateTopicsRequest, CreateTopicsResponse, create_topics_response::CreatableTopicResult},
 };
-use std::collections::BTreeSet;
 
 impl ForwardedRequest for CreateTopicsRequest {
     fn timeout_ms(&self) -> Option<i32> {
@@ -38,7 +38,7 @@ impl ForwardedRequest for CreateTopicsRequest {
 
     /// Returns a response with `error` for each distinct topic.
     fn error_response(&self, _version: i16, error: ErrorCode) -> CreateTopicsResponse {
-        let names: BTreeSet<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
+        let names: SortedSet<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
         let result = |name| {
             CreatableTopicResult::default()
                 .with_name(name)

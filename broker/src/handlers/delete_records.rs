@@ -7,6 +7,7 @@ use super::{
     view::is_internal,
 };
 use crate::partition::deletion::DelayedDeleteRecords;
+use collections::SortedSet;
 use futures_util::future::join_all;
 use metadata::image::TopicImage;
 use protocol::{
@@ -20,7 +21,7 @@ use protocol::{
 };
 use requests::authorizer::AclOperation;
 use runtime::time::Instant;
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 /// The wire value that deletes up to the high watermark (`DeleteRecordsRequest.HIGH_WATERMARK`).
 const HIGH_WATERMARK: i64 = -1;
@@ -93,7 +94,7 @@ async fn await_all(
     pending: Vec<PendingDeletion>,
     deadline: Instant,
 ) -> Vec<((usize, usize), Offset, ErrorCode)> {
-    let directories: BTreeSet<usize> = pending.iter().map(|entry| entry.deletion.partition().directory()).collect();
+    let directories: SortedSet<usize> = pending.iter().map(|entry| entry.deletion.partition().directory()).collect();
     for directory in directories {
         services.partitions.checkpoint_log_starts(directory).await;
     }

@@ -5,13 +5,13 @@ use super::{
     forward::{ForwardedRequest, Forwarder},
     view::text,
 };
+use collections::SortedMap;
 use metadata::image::Image;
 use protocol::{
     error_code::ErrorCode,
     ids::TopicId,
     messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName, delete_topics_response::DeletableTopicResult},
 };
-use std::collections::BTreeMap;
 
 /// The first version that can identify topics by id (KIP-516).
 const TOPIC_IDS_SINCE: i16 = 6;
@@ -60,7 +60,7 @@ impl ForwardedRequest for DeleteTopicsRequest {
 }
 
 /// Returns the ids of the topics that the request identifies by name.
-fn topic_ids(image: &Image, request: &DeleteTopicsRequest) -> BTreeMap<TopicName, TopicId> {
+fn topic_ids(image: &Image, request: &DeleteTopicsRequest) -> SortedMap<TopicName, TopicId> {
     let names = request.topic_names.iter().chain(request.topics.iter().filter_map(|topic| topic.name.as_ref()));
     names.filter_map(|name| Some((name.clone(), image.topic_by_name(name.as_str())?.id))).collect()
 }

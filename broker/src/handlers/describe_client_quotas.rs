@@ -5,6 +5,7 @@ use super::{
     context::{HandlerResult, RequestContext},
     view::text,
 };
+use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     error_message,
@@ -16,10 +17,7 @@ use protocol::{
     quota::{CLIENT_ID, IP, QuotaEntity, QuotaKind, QuotaValue, USER, canonical_ip},
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// `DescribeClientQuotasRequest.MATCH_TYPE_*`
 const EXACT: i8 = 0;
@@ -65,7 +63,7 @@ fn matches(request: &DescribeClientQuotasRequest, entity: &QuotaEntity) -> bool 
     request.components.iter().all(has_part) && (!request.strict || entity.parts().count() == request.components.len())
 }
 
-fn entry((entity, values): (&QuotaEntity, &BTreeMap<QuotaKind, QuotaValue>)) -> EntryData {
+fn entry((entity, values): (&QuotaEntity, &SortedMap<QuotaKind, QuotaValue>)) -> EntryData {
     let part = |(entity_type, name): (&str, Option<&str>)| {
         EntityData::default().with_entity_type(text(entity_type)).with_entity_name(name.map(text))
     };
@@ -78,7 +76,7 @@ fn entry((entity, values): (&QuotaEntity, &BTreeMap<QuotaKind, QuotaValue>)) -> 
 /// Validates the filter as `ClientQuotasImage.describe` does.
 fn validate(components: &[ComponentData]) -> Result<(), (ErrorCode, String)> {
     let invalid = |message: &str| Err((ErrorCode::InvalidRequest, message.to_owned()));
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for component in components {
         let entity_type = component.entity_type.as_str();
         if entity_type.is_empty() {

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::partition::Partition;
 use crate::replica_manager::{DirectoryDescription, moving::FutureReplica};
+use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::PartitionIndex,
@@ -19,16 +20,13 @@ use protocol::{
 use requests::authorizer::{AclOperation, Resource};
 use runtime::disk::DiskSpace;
 use runtime::disk::DiskWork;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// The wire value for an unknown volume size (`DescribeLogDirsResponse.UNKNOWN_VOLUME_BYTES`).
 const UNKNOWN_BYTES: i64 = -1;
 
 /// The requested partitions; `None` selects all.
-type PartitionFilter = Option<BTreeSet<(String, PartitionIndex)>>;
+type PartitionFilter = Option<SortedSet<(String, PartitionIndex)>>;
 
 /// Responds after querying the size of every file system. A null topic list selects all replicas.
 pub(super) fn handle(
@@ -74,7 +72,7 @@ async fn describe(
     if directory.failed {
         return result.with_error_code(ErrorCode::KafkaStorageError.code());
     }
-    let mut topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    let mut topics: SortedMap<Arc<str>, Vec<DescribeLogDirsPartition>> = SortedMap::new();
     let is_requested = |topic: &Arc<str>, partition| {
         requested.as_ref().is_none_or(|requested| requested.contains(&(topic.to_string(), partition)))
     };

@@ -28,7 +28,7 @@ pub(super) fn handle(
     request: DescribeProducersRequest,
 ) -> HandlerResult {
     let image = services.metadata.image();
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = collections::SortedSet::new();
     let topic = |topic: &TopicRequest| {
         let found = TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Read, &image);
         // Skip duplicates: each would list all producers of the partition again.

@@ -10,6 +10,7 @@ use super::{
     locate::TopicRef,
     view::{ClusterView, is_internal, wire_ids},
 };
+use collections::SortedSet;
 use metadata::image::{PartitionImage, TopicImage};
 use protocol::{
     error_code::ErrorCode,
@@ -24,7 +25,7 @@ use protocol::{
     topic_name,
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 /// Responds from the cached metadata. If the cursor has a negative partition or a topic that is not requested, each
 /// requested topic gets `INVALID_REQUEST`: Kafka throws `InvalidRequestException`, and the response has no top-level
@@ -53,7 +54,7 @@ fn describe(
         None => ("", PartitionIndex(0)),
     };
     let is_visible = |name: &&str| context.is_authorized(AclOperation::Describe, Resource::Topic(name));
-    let names: BTreeSet<&str> = match request.topics.is_empty() {
+    let names: SortedSet<&str> = match request.topics.is_empty() {
         true => view.image.topic_names_from(from_topic).filter(is_visible).collect(),
         false => request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= from_topic).collect(),
     };

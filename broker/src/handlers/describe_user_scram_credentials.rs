@@ -5,6 +5,7 @@ use super::{
     context::{HandlerResult, RequestContext},
     view::text,
 };
+use collections::SortedMap;
 use metadata::image::SecurityImage;
 use protocol::{
     error_code::ErrorCode,
@@ -14,7 +15,7 @@ use protocol::{
     },
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// The maximum number of characters of a user name that an error message quotes: it must fit a protocol string.
 const QUOTED_MAX: usize = 1_000;
@@ -35,7 +36,7 @@ pub(super) fn handle(
         return context
             .done(&response().with_error_code(code).with_error_message(message).with_results(results.collect()));
     }
-    let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut occurrences: SortedMap<&str, usize> = SortedMap::new();
     for user in request.users.iter().flatten() {
         *occurrences.entry(user.name.as_str()).or_default() += 1;
     }

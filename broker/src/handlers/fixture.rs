@@ -1,5 +1,6 @@
 //! A builder of cluster metadata for handler unit tests.
 
+use collections::SortedMap;
 use metadata::{
     config::Properties,
     delta,
@@ -15,7 +16,7 @@ use requests::{
     context::{ConnectionInfo, RequestContext},
 };
 use runtime::time::Instant;
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 use uuid::Uuid;
 
 /// The listener that every broker of the fixture has.
@@ -74,7 +75,7 @@ impl MetadataFixture {
                 directories: Vec::new(),
                 fenced: false,
                 controlled_shutdown: false,
-                features: BTreeMap::new(),
+                features: SortedMap::new(),
             });
         }
         cluster

@@ -5,13 +5,14 @@ use super::{
     context::{HandlerResult, RequestContext, ResponseAction},
     view::text,
 };
+use collections::SortedSet;
 use groups::shard::GroupListing;
 use protocol::{
     error_code::ErrorCode,
     messages::{GroupId, ListGroupsRequest, ListGroupsResponse, list_groups_response::ListedGroup},
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 /// Lists the groups of all loaded shards. If one is still loading, the whole request gets
 /// `COORDINATOR_LOAD_IN_PROGRESS`; a shard that has moved to another broker meanwhile is skipped
@@ -38,10 +39,10 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 /// Returns a predicate for the request's state and type filters. Names are case-insensitive, and an unknown name
 /// matches nothing.
 fn filter(request: &ListGroupsRequest) -> impl Fn(&GroupListing) -> bool {
-    let [states, types]: [BTreeSet<String>; 2] = [&request.states_filter, &request.types_filter]
+    let [states, types]: [SortedSet<String>; 2] = [&request.states_filter, &request.types_filter]
         .map(|names| names.iter().map(|name| name.to_ascii_lowercase()).collect());
     let matches =
-        |filter: &BTreeSet<String>, name: &str| filter.is_empty() || filter.contains(&name.to_ascii_lowercase());
+        |filter: &SortedSet<String>, name: &str| filter.is_empty() || filter.contains(&name.to_ascii_lowercase());
     move |group| matches(&states, group.state) && matches(&types, group.group_type.name())
 }
 

@@ -11,6 +11,7 @@ use crate::partition::{
     fetching::{ListedOffset, LookupOrigin, OffsetSpec},
     state::IsolationLevel,
 };
+use collections::SortedMap;
 use metadata::image::TopicImage;
 use protocol::{
     error_code::ErrorCode,
@@ -22,7 +23,7 @@ use protocol::{
     },
 };
 use requests::authorizer::AclOperation;
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// The first version that returns the leader epoch of the offset.
 const LEADER_EPOCH_SINCE: i16 = 4;
@@ -96,8 +97,8 @@ async fn respond(services: Arc<Services>, context: RequestContext, request: List
     context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
 }
 
-fn count_occurrences(request: &ListOffsetsRequest) -> BTreeMap<(&str, i32), usize> {
-    let mut counts = BTreeMap::new();
+fn count_occurrences(request: &ListOffsetsRequest) -> SortedMap<(&str, i32), usize> {
+    let mut counts = SortedMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
             *counts.entry((topic.name.as_str(), partition.partition_index)).or_default() += 1;

@@ -7,6 +7,7 @@ use super::{
     view::text,
 };
 use crate::{group_coordinator::topic_regex, partition::context::wall_now};
+use collections::SortedSet;
 use protocol::{
     error_code::ErrorCode,
     ids::{ProducerId, WallMillis},
@@ -16,7 +17,7 @@ use protocol::{
 };
 use requests::authorizer::{AclOperation, Resource};
 use runtime::{sync::Semaphore, task};
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 use transactions::metadata::{TransactionMetadata, TransactionState};
 
 /// States that a filter may name, although no transactional id is ever in them.
@@ -97,8 +98,8 @@ fn list(
 /// Returns a predicate for the filters by state, producer id and duration. As in Kafka, the duration is the time since
 /// the latest transaction started, even if it has ended, and an id without a transaction passes that filter.
 fn filter(request: &ListTransactionsRequest, now: WallMillis) -> impl Fn(&TransactionMetadata) -> bool {
-    let states: BTreeSet<&str> = request.state_filters.iter().map(|name| name.as_str()).collect();
-    let producer_ids: BTreeSet<ProducerId> = request.producer_id_filters.iter().map(|id| (*id).into()).collect();
+    let states: SortedSet<&str> = request.state_filters.iter().map(|name| name.as_str()).collect();
+    let producer_ids: SortedSet<ProducerId> = request.producer_id_filters.iter().map(|id| (*id).into()).collect();
     let duration_ms = request.duration_filter;
     move |metadata| {
         (states.is_empty() || states.contains(metadata.state.name()))

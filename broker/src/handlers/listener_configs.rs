@@ -2,13 +2,13 @@
 //! Only the broker that the change is for has its files and its static configuration (`DynamicBrokerConfig.validate`).
 
 use super::forward::Forwarder;
+use collections::SortedMap;
 use metadata::{
     config::{dynamic::is_listener_store, limits},
     record::ConfigResource,
 };
 use requests::authorizer::{AclOperation, Resource};
 use runtime::task;
-use std::collections::BTreeMap;
 
 /// Returns why this broker rejects `changes` to its own configs, in which `None` deletes a key.
 /// Unless `is_incremental`, the changes replace all dynamic configs.
@@ -43,15 +43,15 @@ pub(super) async fn rejection(
 /// Returns the dynamic store configs after `changes`, or `None` if they leave the stores alone. A store file that has
 /// gone bad must not hold up unrelated changes.
 fn stores_after<'a>(
-    before: BTreeMap<&'a str, &'a str>,
+    before: SortedMap<&'a str, &'a str>,
     mut changes: Vec<(&'a str, Option<&'a str>)>,
     is_incremental: bool,
-) -> Option<BTreeMap<&'a str, &'a str>> {
+) -> Option<SortedMap<&'a str, &'a str>> {
     changes.retain(|(name, _)| is_listener_store(name));
     if changes.is_empty() && (is_incremental || before.is_empty()) {
         return None;
     }
-    let mut after = if is_incremental { before } else { BTreeMap::new() };
+    let mut after = if is_incremental { before } else { SortedMap::new() };
     for (name, value) in changes {
         match value {
             Some(value) => after.insert(name, value),
@@ -68,7 +68,7 @@ mod tests {
     #[test]
     fn only_changes_that_affect_stores_are_validated() {
         let (store, other) = ("listener.name.a.ssl.keystore.location", ("log.retention.ms", Some("1")));
-        let (none, old) = (BTreeMap::new, || BTreeMap::from([(store, "old.pem")]));
+        let (none, old) = (SortedMap::new, || SortedMap::from([(store, "old.pem")]));
         assert_eq!(stores_after(old(), vec![other], true), None);
         assert_eq!(stores_after(none(), vec![other], false), None);
         assert_eq!(stores_after(old(), vec![other], false), Some(none()), "AlterConfigs deletes the store");

@@ -2,13 +2,14 @@
 
 use super::{Services, context::RequestContext, view::ClusterView};
 use crate::partition::Partition;
+use collections::SortedSet;
 use metadata::image::{Image, TopicImage};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition},
 };
 use requests::authorizer::{AclOperation, Resource};
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 /// A topic name or topic id from a request.
 #[derive(Clone, Copy, Debug)]
@@ -103,13 +104,13 @@ pub(super) fn error_after_wait(services: &Services, tp: TopicPartition, error: E
 /// Collects the current leaders and their endpoints for a response to a client with stale metadata (KIP-951).
 pub(super) struct CurrentLeaders<'a> {
     view: ClusterView<'a>,
-    hinted: BTreeSet<BrokerId>,
+    hinted: SortedSet<BrokerId>,
 }
 
 impl<'a> CurrentLeaders<'a> {
     /// Creates an empty collection for one response.
     pub(super) fn new(view: ClusterView<'a>) -> Self {
-        Self { view, hinted: BTreeSet::new() }
+        Self { view, hinted: SortedSet::new() }
     }
 
     /// Returns the leader hint for a leadership error, if clients can reach the leader. This broker names itself only

@@ -7,6 +7,7 @@ use super::{
     view::text,
 };
 use crate::event::OffsetsAction;
+use collections::SortedMap;
 use groups::{
     ids::{MemberEpoch, MemberId},
     offsets::{GroupOffsets, PendingOffsets},
@@ -26,7 +27,7 @@ use protocol::{
 };
 use requests::authorizer::{AclOperation, Resource};
 use runtime::reachable;
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// The first version with several groups per request.
 const GROUPS_SINCE: i16 = 8;
@@ -116,11 +117,11 @@ async fn fetch(
 }
 
 fn collect_offsets(offsets: Option<&GroupOffsets>, requested: &PartitionFilter) -> FetchedOffsets {
-    let empty = BTreeMap::new();
+    let empty = SortedMap::new();
     let topic_offsets = |name: &str| offsets.and_then(|topics| topics.get(name)).unwrap_or(&empty);
     match requested {
         Some(topics) => {
-            let mut seen = std::collections::BTreeSet::new();
+            let mut seen = collections::SortedSet::new();
             let topic = |(name, partitions): &(TopicName, Vec<i32>)| {
                 let committed = topic_offsets(name.as_str());
                 let fetched = |index: &i32| (*index, Ok(committed.get(&PartitionIndex(*index)).cloned()));
@@ -147,7 +148,7 @@ fn collect_offsets(offsets: Option<&GroupOffsets>, requested: &PartitionFilter) 
 fn reject_unstable(fetched: &mut FetchedOffsets, pending: &PendingOffsets, group: &str, is_for_all: bool) {
     const UNSTABLE: Result<Option<CommittedOffset>, ErrorCode> = Err(ErrorCode::UnstableOffsetCommit);
     if is_for_all {
-        let mut all: BTreeMap<_, BTreeMap<_, _>> =
+        let mut all: SortedMap<_, SortedMap<_, _>> =
             fetched.drain(..).map(|(name, partitions)| (name, partitions.into_iter().collect())).collect();
         for (topic, partition) in pending.partitions(group) {
             all.entry(topic_name(topic)).or_default().insert(partition.0, UNSTABLE);

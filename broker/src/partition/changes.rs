@@ -8,9 +8,9 @@
 
 use super::context::ReplicaContext;
 use super::{Partition, Replica};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::TopicPartition;
 use runtime::sync::{Lock, LockRank};
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
@@ -44,18 +44,18 @@ impl Job {
 }
 
 /// The list of each job, by the index of the log directory. A job that has never run has none.
-pub struct JobLists(Lock<BTreeMap<(Job, usize), BTreeSet<TopicPartition>>>);
+pub struct JobLists(Lock<SortedMap<(Job, usize), SortedSet<TopicPartition>>>);
 
 impl Default for JobLists {
     fn default() -> Self {
-        Self(Lock::new(LockRank::ChangedPartitions, BTreeMap::new()))
+        Self(Lock::new(LockRank::ChangedPartitions, SortedMap::new()))
     }
 }
 
 impl JobLists {
     /// Returns a list and starts a new one. Returns `None` the first time, when the job must visit every replica.
-    pub fn take(&self, job: Job, directory: usize) -> Option<BTreeSet<TopicPartition>> {
-        self.0.lock().insert((job, directory), BTreeSet::new())
+    pub fn take(&self, job: Job, directory: usize) -> Option<SortedSet<TopicPartition>> {
+        self.0.lock().insert((job, directory), SortedSet::new())
     }
 
     fn insert(&self, job: Job, directory: usize, tp: TopicPartition) {

@@ -7,10 +7,10 @@ use super::changes::JobLists;
 use super::isr::{BrokerLookup, IsrProposal};
 use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
+use collections::SortedMap;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MonotonicMillis, TopicPartition, WallMillis};
 use runtime::sync::{Lock, LockRank, Semaphore, mpsc};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -145,11 +145,11 @@ pub struct PendingRepair {
 }
 
 /// The pending repairs of all log directories, by the name of their `-stray` directory.
-pub struct PendingRepairs(Lock<BTreeMap<String, PendingRepair>>);
+pub struct PendingRepairs(Lock<SortedMap<String, PendingRepair>>);
 
 impl Default for PendingRepairs {
     fn default() -> Self {
-        Self(Lock::new(LockRank::PendingRepairs, BTreeMap::new()))
+        Self(Lock::new(LockRank::PendingRepairs, SortedMap::new()))
     }
 }
 

@@ -18,9 +18,9 @@
 //! - `broker/src/replication/isr_updates.rs` sends ISR changes to the controller.
 //! - `broker/src/replica_manager/checkpoints.rs` writes it to disk, as a hint for the next start.
 
+use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The backoff before the next ISR expansion after the controller rejects a proposal, for example with
@@ -79,7 +79,7 @@ pub struct IsrProposal {
 #[instrumentation::mutate]
 impl IsrProposal {
     /// Returns the broker ids of the proposed members.
-    pub fn isr(&self) -> BTreeSet<BrokerId> {
+    pub fn isr(&self) -> SortedSet<BrokerId> {
         self.members.iter().map(|(member, _)| *member).collect()
     }
 
@@ -98,7 +98,7 @@ pub enum IsrResponse {
         /// The partition epoch after the change.
         partition_epoch: PartitionEpoch,
         /// The complete ISR after the change.
-        isr: BTreeSet<BrokerId>,
+        isr: SortedSet<BrokerId>,
     },
     /// The controller rejected a member as ineligible, and bumped the partition epoch, so that no earlier copy of the
     /// request can succeed.
@@ -181,7 +181,7 @@ pub struct FollowerProgress {
     epoch_start: Offset,
     followers: Vec<Follower>,
     /// The committed ISR.
-    isr: BTreeSet<BrokerId>,
+    isr: SortedSet<BrokerId>,
     in_flight: Option<IsrProposal>,
     proposals: u64,
     /// The earliest time at which an ISR expansion may be proposed.
@@ -199,7 +199,7 @@ impl FollowerProgress {
             lag_max,
             epoch_start,
             followers: Vec::new(),
-            isr: BTreeSet::new(),
+            isr: SortedSet::new(),
             in_flight: None,
             proposals: 0,
             expand_from: MonotonicMillis(0),
@@ -236,13 +236,13 @@ impl FollowerProgress {
     }
 
     /// Returns the committed ISR.
-    pub fn isr(&self) -> &BTreeSet<BrokerId> {
+    pub fn isr(&self) -> &SortedSet<BrokerId> {
         &self.isr
     }
 
     /// Returns the union of the committed and the proposed ISR. It is a superset of the controller's ISR, whether or
     /// not the proposal was applied (KIP-497).
-    pub fn maximal_isr(&self) -> BTreeSet<BrokerId> {
+    pub fn maximal_isr(&self) -> SortedSet<BrokerId> {
         let mut maximal = self.isr.clone();
         maximal.extend(self.in_flight.iter().flat_map(IsrProposal::isr));
         maximal
@@ -436,7 +436,7 @@ impl FollowerProgress {
             let follower = self.follower(*member);
             follower.is_none_or(|follower| follower.is_caught_up(log_end_offset, now, self.lag_max))
         };
-        let staying: BTreeSet<BrokerId> = self.isr.iter().copied().filter(stays).collect();
+        let staying: SortedSet<BrokerId> = self.isr.iter().copied().filter(stays).collect();
         (staying.len() < self.isr.len()).then(|| self.propose(leader_epoch, partition_epoch, staying))
     }
 
@@ -446,7 +446,7 @@ impl FollowerProgress {
     }
 
     /// Sets the committed ISR and clears the in-flight proposal.
-    pub fn commit(&mut self, isr: BTreeSet<BrokerId>) {
+    pub fn commit(&mut self, isr: SortedSet<BrokerId>) {
         assert!(isr.contains(&self.local), "leader {} is not in the ISR {isr:?}", self.local);
         self.isr = isr;
         self.in_flight = None;
@@ -474,7 +474,7 @@ impl FollowerProgress {
         &mut self,
         leader_epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
-        proposed: BTreeSet<BrokerId>,
+        proposed: SortedSet<BrokerId>,
     ) -> IsrProposal {
         self.proposals += 1;
         let epoch_of = |member: BrokerId| {

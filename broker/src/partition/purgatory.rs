@@ -21,11 +21,11 @@
 use super::appending::AckError;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
+use collections::SortedMap;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 use runtime::sync::{Notify, oneshot};
 use runtime::time::{self, Instant};
 use runtime::{mutated, observe, sometimes, task};
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -50,7 +50,7 @@ pub(super) struct Purgatory {
     /// The leader epoch in which all delayed produces wait.
     leader_epoch: LeaderEpoch,
     /// The delayed produces in completion order: by required high watermark, then by arrival.
-    produces: BTreeMap<(Offset, u64), QueuedProduce>,
+    produces: SortedMap<(Offset, u64), QueuedProduce>,
     arrivals: u64,
     /// The fetches that wait for an append, each with the follower's high watermark until it is out of date.
     followers: Vec<(Weak<DelayedFetch>, Option<Offset>)>,
@@ -71,7 +71,7 @@ impl Purgatory {
         Self {
             tp,
             leader_epoch: LeaderEpoch::UNKNOWN,
-            produces: BTreeMap::new(),
+            produces: SortedMap::new(),
             arrivals: 0,
             followers: Vec::new(),
             consumers: Vec::new(),
@@ -175,7 +175,7 @@ impl Purgatory {
         self.followers.retain(|(fetch, _)| fetch.strong_count() > 0);
         self.followers.shrink_to_fit();
         if self.produces.is_empty() {
-            self.produces = BTreeMap::new();
+            self.produces = SortedMap::new();
         }
     }
 

@@ -8,13 +8,13 @@ use super::changes::TrackedLog;
 use super::context::monotonic_now;
 use super::state::PartitionState;
 use super::{Partition, Replica};
+use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, Sequence, TopicPartition};
 use protocol::record_batch::BatchHeader;
 use protocol::transaction::ProducerIdAndEpoch;
 use runtime::disk::Disk;
 use runtime::sync::{Lock, LockRank};
 use runtime::time;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::Log;
 
@@ -30,11 +30,11 @@ const STALL_ERROR_AFTER: Duration = Duration::from_millis(500);
 const PRODUCERS_MAX: usize = 256;
 
 /// The lowest sequence number of each producer that failed during a stall, until the replica's lock is free again.
-pub(super) struct StalledBatches(Lock<BTreeMap<ProducerIdAndEpoch, Sequence>>);
+pub(super) struct StalledBatches(Lock<SortedMap<ProducerIdAndEpoch, Sequence>>);
 
 impl Default for StalledBatches {
     fn default() -> Self {
-        Self(Lock::new(LockRank::StalledBatches, BTreeMap::new()))
+        Self(Lock::new(LockRank::StalledBatches, SortedMap::new()))
     }
 }
 

@@ -12,8 +12,8 @@ mod read_replica;
 
 use super::isr::{BrokerLookup, FollowerFetch, FollowerProgress, IsrProposal};
 use super::rejection::{AppendRejection, FetchRejection};
+use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub use super::position::{
@@ -529,12 +529,12 @@ impl PartitionState {
     }
 
     /// Returns the committed ISR, or an empty set unless this replica is the leader.
-    pub fn isr(&self) -> BTreeSet<BrokerId> {
+    pub fn isr(&self) -> SortedSet<BrokerId> {
         self.follower_progress().map(|progress| progress.isr().clone()).unwrap_or_default()
     }
 
     /// Returns the maximal ISR, or an empty set unless this replica is the leader.
-    pub fn maximal_isr(&self) -> BTreeSet<BrokerId> {
+    pub fn maximal_isr(&self) -> SortedSet<BrokerId> {
         self.follower_progress().map(FollowerProgress::maximal_isr).unwrap_or_default()
     }
 }

@@ -16,6 +16,7 @@ use super::purgatory::DelayedFetch;
 use super::state::{FetchOrigin, FetchPosition, FollowerPosition, IsolationLevel};
 use super::*;
 use crate::throttle::Throttles;
+use collections::{SortedMap, SortedSet};
 use futures_util::FutureExt;
 pub(crate) use idle::following;
 use metadata::config::Properties;
@@ -33,7 +34,6 @@ use runtime::disk::Disk;
 use runtime::simulation::{self, SimOptions, disk as simulated};
 use runtime::sync::{Semaphore, mpsc};
 use runtime::time::{self, Instant};
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 use storage::{LogConfig, RecoveryMode};
@@ -69,7 +69,7 @@ fn registration(broker_id: BrokerId, incarnation_id: IncarnationId) -> Record {
         directories: Vec::new(),
         fenced: false,
         controlled_shutdown: false,
-        features: BTreeMap::new(),
+        features: SortedMap::new(),
     }
 }
 
@@ -480,7 +480,7 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
 
 /// Returns the ISR that a new leader proposes when a follower fetches at offset 4. The leader's high watermark is 0,
 /// but all ten of its records may be committed.
-async fn proposed_isr_below_epoch_start() -> Option<BTreeSet<BrokerId>> {
+async fn proposed_isr_below_epoch_start() -> Option<SortedSet<BrokerId>> {
     let mut fixture = Fixture::leading(&[1, 2]).await;
     (0..10).for_each(|_| assert!(fixture.append(Acks::None).is_ok()));
     fixture.elect(1, 1, &[1, 2]).finish().await;

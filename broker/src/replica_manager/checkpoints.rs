@@ -9,11 +9,11 @@
 use super::{Checkpoints, LogDirectory, OpenFailure, ReplicaManager};
 use crate::partition::changes::Job;
 use crate::partition::{Partition, STALL_WAIT_MAX};
+use collections::{SortedMap, SortedSet};
 use futures_util::future::{join_all, join3};
 use protocol::ids::{BrokerEpoch, Offset, PartitionIndex};
 use runtime::sync::{Shutdown, mpsc};
 use runtime::{buggify, reachable, time};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -281,7 +281,7 @@ impl ReplicaManager {
             let mut next = Checkpoint::default();
             // Remove all entries of the earlier topic at once: one write per partition would be quadratic.
             let of_topic = self.replicas_in(dir_index).into_iter().filter(|other| **other.topic() == *topic);
-            let kept: BTreeSet<_> =
+            let kept: SortedSet<_> =
                 of_topic.map(|other| other.id().partition).filter(|index| *index != partition).collect();
             let others = current.iter().filter(|(other_topic, index, _)| *other_topic != topic || kept.contains(index));
             others.for_each(|(other_topic, index, offset)| next.set(other_topic, index, offset));
@@ -372,7 +372,7 @@ fn checkpoint_of(partitions: &[Arc<Partition>], offset: impl Fn(&Partition) -> O
 /// Rewrites a checkpoint file if its contents changed, retaining the entries of logs that could not be opened.
 async fn replace(
     directory: &LogDirectory,
-    (current, unopened): (&mut Checkpoint, &BTreeMap<(String, PartitionIndex), OpenFailure>),
+    (current, unopened): (&mut Checkpoint, &SortedMap<(String, PartitionIndex), OpenFailure>),
     mut next: Checkpoint,
     name: &str,
 ) -> Result<(), LogError> {

@@ -11,12 +11,12 @@ use super::ReplicaManager;
 use crate::partition::Partition;
 use crate::partition::changes::Job;
 use crate::partition::context::monotonic_now;
+use collections::{SortedMap, SortedSet};
 use metadata::config::effective::{ConfigLayers, broker_long, broker_value};
 use protocol::ids::{MonotonicMillis, TopicPartition};
 use runtime::disk::DiskWork;
 use runtime::sync::Shutdown;
 use runtime::time;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use storage::{CleanError, CleanerConfig, LogCompaction, LogError};
@@ -25,7 +25,7 @@ use storage::{CleanError, CleanerConfig, LogCompaction, LogError};
 #[derive(Clone, Debug, Default)]
 pub struct CleanerStatus {
     /// The logs that the cleaner skips because their records cannot be read.
-    uncleanable: BTreeMap<TopicPartition, Weak<Partition>>,
+    uncleanable: SortedMap<TopicPartition, Weak<Partition>>,
     /// The highest dirty ratio among the logs that were due at the last check, from 0 to 1.
     pub max_dirty_ratio: f64,
     /// The time of the last check.
@@ -80,7 +80,7 @@ impl ReplicaManager {
 
     /// Compacts the logs that are due, dirtiest first, until none is left or a compaction fails.
     pub async fn compact_due_logs(self: &Arc<Self>) {
-        let mut skipped = BTreeSet::new();
+        let mut skipped = SortedSet::new();
         while let Some(partition) = self.dirtiest(&skipped) {
             let (tp, directory) = (partition.id(), partition.directory());
             let (this, compacted) = (self.clone(), partition.clone());
@@ -119,7 +119,7 @@ impl ReplicaManager {
     }
 
     /// Returns the dirtiest log that is due and not skipped, and drops the uncleanable marks of logs that are gone.
-    fn dirtiest(&self, skipped: &BTreeSet<TopicPartition>) -> Option<Arc<Partition>> {
+    fn dirtiest(&self, skipped: &SortedSet<TopicPartition>) -> Option<Arc<Partition>> {
         let mut status = self.cleaner();
         status.uncleanable.retain(|_, known| known.strong_count() > 0);
         let mut compacted = self.take_scheduled(Job::Compaction);

@@ -13,11 +13,11 @@ use super::{HostedPartition, LogDirectory, OpenFailure, ReplicaManager, ReplicaM
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::wall_now;
+use collections::SortedMap;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, PartitionIndex, TopicPartition};
 use runtime::disk::{Disk, DiskWork};
 use runtime::{mutated, reachable, task, time};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{Log, LogConfig, LogError, directory};
@@ -365,7 +365,7 @@ async fn has_log(disk: &Disk, name: &str) -> bool {
 pub(super) struct DirectoryLoad {
     replicas: Vec<usize>,
     /// The log directories chosen for logs that are being created.
-    chosen: BTreeMap<TopicPartition, usize>,
+    chosen: SortedMap<TopicPartition, usize>,
     choices_since_count: usize,
 }
 

@@ -25,6 +25,7 @@ use crate::partition::context::{
 };
 use crate::throttle::Throttles;
 use crate::topic_configs::TopicConfigCache;
+use collections::{SortedMap, SortedSet};
 use futures_util::stream::{self, StreamExt};
 use metadata::config::{Properties, TopicConfig};
 use metadata::image::Image;
@@ -32,7 +33,6 @@ use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, Offset, P
 use runtime::disk::Disk;
 use runtime::sync::{AsyncMutex, Lock, LockRank, Notify, Semaphore, mpsc};
 use runtime::{mutated, reachable, sometimes, task};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -154,7 +154,7 @@ impl ReplicaManager {
             repairs: PendingRepairs::default(),
             jobs: JobLists::default(),
         });
-        let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), SortedSet::new());
         let mut proof = opened[0].broker_epoch.filter(|_| offline.is_empty());
         for (number, opened) in opened.iter().enumerate() {
             let is_loaded = match load_logs(&config, &context, number, opened, &mut logs, &mut interrupted).await {
@@ -411,7 +411,7 @@ fn incomplete_logs<'a>(
     logs: impl Iterator<Item = &'a Arc<Partition>>,
     recovery_points: &Checkpoint,
 ) -> Vec<(String, PartitionIndex)> {
-    let (mut incomplete_logs, mut ends) = (Vec::new(), BTreeMap::new());
+    let (mut incomplete_logs, mut ends) = (Vec::new(), SortedMap::new());
     for log in logs {
         ends.insert((&**log.topic(), log.id().partition), log.extent().end);
         if log.is_missing_records() {
@@ -441,12 +441,12 @@ fn incomplete_logs<'a>(
 async fn deduplicate_logs(
     logs: Vec<Arc<Partition>>,
     opened: &[OpenedDirectory],
-) -> Result<BTreeMap<TopicPartition, Arc<Partition>>, LogDirLoadError> {
+) -> Result<SortedMap<TopicPartition, Arc<Partition>>, LogDirLoadError> {
     let describe = |log: &Partition| {
         let (root, status) = (opened[log.directory()].directory.disk.root(), log.status());
         format!("{root}/{} (offsets {} to {})", log.directory_name(), status.log_start_offset, status.log_end_offset)
     };
-    let mut found: BTreeMap<TopicPartition, Arc<Partition>> = BTreeMap::new();
+    let mut found: SortedMap<TopicPartition, Arc<Partition>> = SortedMap::new();
     let (mut redundant, mut conflict) = (Vec::new(), None);
     for log in logs {
         let Some(other) = found.insert(log.id(), log.clone()) else { continue };

@@ -121,7 +121,7 @@ impl Fixture {
             directories: Vec::new(),
             fenced: false,
             controlled_shutdown: false,
-            features: BTreeMap::new(),
+            features: SortedMap::new(),
         }]);
     }
 

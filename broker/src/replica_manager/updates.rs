@@ -8,12 +8,12 @@
 use super::removal::observe_quarantine;
 use super::{ConfigChanges, HostedPartition, ReplicaManager, ReplicaMap};
 use crate::partition::{Partition, STALL_POLL_INTERVAL};
+use collections::SortedSet;
 use metadata::delta::MetadataChanges;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::TopicPartition;
 use runtime::task::{self, BlockingJob};
 use runtime::{reachable, sometimes, time};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl ReplicaManager {
@@ -96,11 +96,11 @@ impl ReplicaManager {
             replicas.hosted.keys().chain(replicas.without_log.keys()).copied().collect()
         };
         let unavailable = assigned.into_iter().filter(|tp| image.partition(*tp).is_some_and(is_unavailable));
-        self.reconcile_each(unavailable.collect::<BTreeSet<_>>(), Arc::default());
+        self.reconcile_each(unavailable.collect::<SortedSet<_>>(), Arc::default());
     }
 
     /// Applies changed configurations to the affected replicas, skipping those in `except`.
-    fn reconfigure(self: &Arc<Self>, reconfigured: &ConfigChanges, except: &BTreeSet<TopicPartition>) {
+    fn reconfigure(self: &Arc<Self>, reconfigured: &ConfigChanges, except: &SortedSet<TopicPartition>) {
         let affected = self.all().into_iter().filter(|partition| reconfigured.affects(partition));
         self.update_each(
             affected.map(|partition| partition.id()).filter(|tp| !except.contains(tp)),

@@ -8,6 +8,7 @@
 use crate::controller_link::ControllerLink;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::ReplicaContext;
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use protocol::messages::{
@@ -16,7 +17,6 @@ use protocol::messages::{
 };
 use runtime::sync::{Shutdown, mpsc};
 use runtime::{buggify, time};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const PARTITIONS_MAX: usize = 2_250;
 
 /// The assignments that the controller has not responded to yet.
-type PendingAssignments = BTreeMap<TopicPartition, DirectoryId>;
+type PendingAssignments = SortedMap<TopicPartition, DirectoryId>;
 
 /// Sends assignments to the controller until shutdown is requested.
 pub async fn run(
@@ -93,7 +93,7 @@ fn partition_errors(response: &AssignReplicasToDirsResponse) -> impl Iterator<It
 }
 
 fn request(local: BrokerId, broker_epoch: BrokerEpoch, pending: &PendingAssignments) -> AssignReplicasToDirsRequest {
-    let mut directories: BTreeMap<DirectoryId, Vec<TopicData>> = BTreeMap::new();
+    let mut directories: SortedMap<DirectoryId, Vec<TopicData>> = SortedMap::new();
     for (tp, directory) in pending {
         let topics = directories.entry(*directory).or_default();
         let partition = PartitionData::default().with_partition_index(tp.partition.0);

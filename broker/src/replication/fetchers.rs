@@ -5,10 +5,10 @@
 use super::fetcher::{Fetcher, FetcherConfig, FetcherPartitions};
 use crate::partition::context::ReplicaContext;
 use crate::replica_manager::FetcherCommand;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use runtime::sync::{Shutdown, mpsc};
 use runtime::task::{self, JoinHandle};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The running replica fetchers of one broker (`ReplicaFetcherManager`).
@@ -16,9 +16,9 @@ pub struct FetcherManager {
     context: Arc<ReplicaContext>,
     config: Arc<FetcherConfig>,
     changes: mpsc::UnboundedReceiver<FetcherCommand>,
-    running: BTreeMap<BrokerId, FetcherHandle>,
+    running: SortedMap<BrokerId, FetcherHandle>,
     /// The leader and leader epoch of each followed partition.
-    leaders: BTreeMap<TopicPartition, (BrokerId, LeaderEpoch)>,
+    leaders: SortedMap<TopicPartition, (BrokerId, LeaderEpoch)>,
 }
 
 struct FetcherHandle {
@@ -52,7 +52,7 @@ impl FetcherManager {
         changes: mpsc::UnboundedReceiver<FetcherCommand>,
     ) -> Self {
         let config = Arc::new(config);
-        Self { context, config, changes, running: BTreeMap::new(), leaders: BTreeMap::new() }
+        Self { context, config, changes, running: SortedMap::new(), leaders: SortedMap::new() }
     }
 
     /// Applies changes until shutdown is requested, and then aborts all fetchers.

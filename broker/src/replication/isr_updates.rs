@@ -9,6 +9,7 @@ use crate::partition::STALL_POLL_INTERVAL;
 use crate::partition::context::{QueuedIsrProposal, ReplicaContext};
 use crate::partition::isr::{IsrProposal, IsrResponse};
 use crate::replica_manager::ReplicaManager;
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
 use protocol::messages::{
@@ -18,7 +19,6 @@ use protocol::messages::{
 use runtime::sync::{Shutdown, mpsc};
 use runtime::time::{self, Instant};
 use runtime::{buggify, rand};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub struct AlterPartitionManager {
     controller: Arc<ControllerLink>,
     proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
     /// The newest proposal of each partition that is waiting to be sent.
-    pending: BTreeMap<TopicPartition, IsrProposal>,
+    pending: SortedMap<TopicPartition, IsrProposal>,
     /// The end of the retry backoff. No request is sent before it.
     not_before: Instant,
     /// The responses for partitions whose disk is stalled.
@@ -52,7 +52,7 @@ impl AlterPartitionManager {
         proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
     ) -> Self {
         let context = partitions.context().clone();
-        let (pending, undelivered) = (BTreeMap::new(), Vec::new());
+        let (pending, undelivered) = (SortedMap::new(), Vec::new());
         Self { context, partitions, controller, proposals, pending, not_before: time::now(), undelivered }
     }
 
@@ -99,14 +99,14 @@ impl AlterPartitionManager {
         while let Ok(proposed) = self.proposals.try_recv() {
             self.enqueue(proposed);
         }
-        let sent: BTreeMap<_, _> = std::iter::from_fn(|| self.pending.pop_first()).take(PARTITIONS_MAX).collect();
+        let sent: SortedMap<_, _> = std::iter::from_fn(|| self.pending.pop_first()).take(PARTITIONS_MAX).collect();
         let broker_epoch = self.context.image.broker_epoch(self.context.local).unwrap_or(BrokerEpoch::UNKNOWN);
         let request = request(self.context.local, broker_epoch, &sent);
         let results = match self.controller.call(&request, time::now() + REQUEST_TIMEOUT).await {
             Ok(response) => results(&response),
             Err(error) => {
                 tracing::debug!(%error, "AlterPartition request failed");
-                ProposalResults { top_level_error: Some(ErrorCode::NetworkException), by_partition: BTreeMap::new() }
+                ProposalResults { top_level_error: Some(ErrorCode::NetworkException), by_partition: SortedMap::new() }
             }
         };
         for (tp, proposal) in sent {
@@ -134,7 +134,7 @@ impl AlterPartitionManager {
 fn request(
     local: BrokerId,
     broker_epoch: BrokerEpoch,
-    proposals: &BTreeMap<TopicPartition, IsrProposal>,
+    proposals: &SortedMap<TopicPartition, IsrProposal>,
 ) -> AlterPartitionRequest {
     let mut topics: Vec<TopicData> = Vec::new();
     for (tp, proposal) in proposals {
@@ -160,7 +160,7 @@ fn request(
 struct ProposalResults {
     /// The top-level error, which applies to all partitions.
     top_level_error: Option<ErrorCode>,
-    by_partition: BTreeMap<TopicPartition, IsrResponse>,
+    by_partition: SortedMap<TopicPartition, IsrResponse>,
 }
 
 impl ProposalResults {
@@ -173,7 +173,7 @@ impl ProposalResults {
 
 fn results(response: &AlterPartitionResponse) -> ProposalResults {
     let top_level_error = Some(ErrorCode::from_wire(response.error_code)).filter(|code| *code != ErrorCode::None);
-    let mut by_partition = BTreeMap::new();
+    let mut by_partition = SortedMap::new();
     for topic in response.topics.iter().filter(|_| top_level_error.is_none()) {
         for partition in &topic.partitions {
             let tp = TopicPartition {
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn request_batches_proposals_and_uses_current_broker_epoch_for_leader() {
-        let proposals = BTreeMap::from([
+        let proposals = SortedMap::from([
             (partition(1, 0), proposal(&[(1, -1), (2, 22)])),
             (partition(1, 1), proposal(&[(1, -1)])),
             (partition(2, 0), proposal(&[(1, -1), (3, -1)])),

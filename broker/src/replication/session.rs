@@ -4,9 +4,9 @@
 //! This module does not look at the records of a response. Driven by [`super::fetcher`].
 
 use crate::partition::state::FollowerPosition;
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::TopicPartition;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The session id and epoch of a fetch request (`FetchMetadata`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,16 +32,16 @@ pub struct FetchRequestData {
 #[derive(Clone, Debug)]
 pub struct FetchSessionHandler {
     metadata: FetchMetadata,
-    positions: BTreeMap<TopicPartition, FollowerPosition>,
+    positions: SortedMap<TopicPartition, FollowerPosition>,
     /// The partitions that were added, moved or removed since the last request.
-    unsent: BTreeSet<TopicPartition>,
+    unsent: SortedSet<TopicPartition>,
 }
 
 const INITIAL: FetchMetadata = FetchMetadata { session_id: 0, session_epoch: 0 };
 
 impl Default for FetchSessionHandler {
     fn default() -> Self {
-        Self { metadata: INITIAL, positions: BTreeMap::new(), unsent: BTreeSet::new() }
+        Self { metadata: INITIAL, positions: SortedMap::new(), unsent: SortedSet::new() }
     }
 }
 
@@ -132,7 +132,7 @@ mod tests {
         TopicPartition { topic_id: TopicId::ZERO, partition: PartitionIndex(index) }
     }
 
-    fn wanted<const N: usize>(positions: [(i32, i64); N]) -> BTreeMap<TopicPartition, FollowerPosition> {
+    fn wanted<const N: usize>(positions: [(i32, i64); N]) -> SortedMap<TopicPartition, FollowerPosition> {
         let position = |fetch_offset| FollowerPosition {
             leader_epoch: LeaderEpoch(1),
             fetch_offset: Offset(fetch_offset),

@@ -5,6 +5,7 @@
 //! destination delays no other. The channel never retries.
 
 use crate::inter_broker::InterBrokerClient;
+use collections::SortedMap;
 use connection::{ClientError, Connection, ConnectionOptions};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::Image;
@@ -16,10 +17,7 @@ use runtime::{
     sync::{Lock, LockRank, mpsc, oneshot},
     task, time,
 };
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
 /// The maximum number of connections to a destination. Each has one request in flight: a broker responds in order.
 const CONNECTIONS_MAX: usize = 4;
@@ -59,7 +57,7 @@ type CallQueue<C> = (BrokerEpoch, mpsc::UnboundedSender<QueuedCall<C>>);
 pub(super) struct BrokerChannel<C: BatchedCall> {
     brokers: InterBrokerClient,
     purpose: &'static str,
-    destinations: Lock<BTreeMap<Destination, CallQueue<C>>>,
+    destinations: Lock<SortedMap<Destination, CallQueue<C>>>,
 }
 
 impl<C: BatchedCall> BrokerChannel<C> {
@@ -68,7 +66,7 @@ impl<C: BatchedCall> BrokerChannel<C> {
         Self {
             brokers: brokers.clone(),
             purpose,
-            destinations: Lock::new(LockRank::TransactionChannel, BTreeMap::new()),
+            destinations: Lock::new(LockRank::TransactionChannel, SortedMap::new()),
         }
     }
 
@@ -137,8 +135,8 @@ async fn send_calls<C: BatchedCall>(
 }
 
 /// Removes the calls for one request from the front of the queue, and discards those whose caller has gone.
-fn take_batch<C: BatchedCall>(queue: &mut VecDeque<QueuedCall<C>>) -> BTreeMap<C::Key, QueuedCall<C>> {
-    let (mut batch, mut partitions) = (BTreeMap::new(), 0);
+fn take_batch<C: BatchedCall>(queue: &mut VecDeque<QueuedCall<C>>) -> SortedMap<C::Key, QueuedCall<C>> {
+    let (mut batch, mut partitions) = (SortedMap::new(), 0);
     while partitions < PARTITIONS_MAX
         && queue.front().is_some_and(|(call, _)| !batch.contains_key(&call.key()))
         && let Some((call, sender)) = queue.pop_front()
@@ -156,13 +154,13 @@ async fn exchange<C: BatchedCall>(
     address: &str,
     options: &ConnectionOptions,
     connection: Option<Connection>,
-    batch: BTreeMap<C::Key, QueuedCall<C>>,
+    batch: SortedMap<C::Key, QueuedCall<C>>,
 ) -> Result<Connection, ClientError> {
     let connection = match connection {
         Some(connection) => connection,
         None => Connection::connect(address, options.clone()).await?,
     };
-    let (calls, mut senders): (Vec<C>, BTreeMap<_, _>) =
+    let (calls, mut senders): (Vec<C>, SortedMap<_, _>) =
         batch.into_iter().map(|(key, (call, sender))| (call, (key, sender))).unzip();
     let response = connection.call(&C::request(calls)).await?;
     for (key, result) in C::results(response) {

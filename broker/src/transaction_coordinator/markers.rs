@@ -13,6 +13,7 @@ use super::channel::{BatchedCall, BrokerChannel};
 use crate::{
     inter_broker::InterBrokerClient, metadata_cache::MetadataCache, partition::transactions::TransactionMarker,
 };
+use collections::SortedMap;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use metadata::image::Image;
 use protocol::{
@@ -28,7 +29,6 @@ use protocol::{
 };
 use runtime::{buggify, mutated, rand, reachable, sometimes, task, time};
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -211,7 +211,7 @@ impl MarkerTransport {
             result = channel.call(image, (leader, None), to_wire(&marker, partitions)) => result,
             _ = self.metadata.wait_until(time::now() + ATTEMPT_MAX, has_moved) => None,
         };
-        let mut codes = BTreeMap::new();
+        let mut codes = SortedMap::new();
         for topic in result.iter().flat_map(|result| &result.topics) {
             codes.extend(
                 topic.partitions.iter().map(|one| ((topic.name.as_str(), one.partition_index), one.error_code)),
@@ -249,8 +249,8 @@ impl Addressee {
 }
 
 /// Groups the partitions by their leader, in their order, and drops those that were deleted.
-fn group_by_leader(image: &Image, partitions: Vec<NamedPartition>) -> BTreeMap<Option<BrokerId>, Vec<Addressee>> {
-    let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+fn group_by_leader(image: &Image, partitions: Vec<NamedPartition>) -> SortedMap<Option<BrokerId>, Vec<Addressee>> {
+    let mut by_leader: SortedMap<_, Vec<_>> = SortedMap::new();
     for name in partitions {
         let found = image.topic_by_name(&name.0).and_then(|topic| Some((topic.id, topic.partition(name.1)?)));
         let Some((topic_id, state)) =

@@ -9,6 +9,7 @@ use crate::coordinator::{CoordinatorShard, ShardContext, ShardEffects};
 use crate::event::TransactionEvent;
 use crate::partition::context::monotonic_now;
 use bytes::Bytes;
+use collections::SortedMap;
 use protocol::{
     coordinator::{CoordinatorTime, Effects, wire::RecordError},
     ids::{MonotonicMillis, Offset},
@@ -17,7 +18,6 @@ use protocol::{
 };
 use runtime::observe;
 use std::{
-    collections::BTreeMap,
     convert::Infallible,
     ops::Range,
     sync::{Arc, Weak},
@@ -36,7 +36,7 @@ pub(super) struct TransactionShardConfig {
 /// The state machine of one partition, with a running [`Completion`] for each of its decided transactions.
 pub(super) struct HostedTransactions {
     pub transactions: TransactionShard,
-    completions: BTreeMap<TransactionalId, Completion>,
+    completions: SortedMap<TransactionalId, Completion>,
     address: ShardAddress,
 }
 

@@ -20,6 +20,7 @@ use crate::{
     metrics::VerificationMetrics,
     partition::{Partition, rejection::AppendRejection, transactions::VerificationGuard},
 };
+use collections::{SortedMap, SortedSet};
 use metadata::{
     config::{
         Properties,
@@ -43,11 +44,7 @@ use runtime::{
     buggify, rand, reachable,
     time::{self, Instant},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use transactions::{
     record::TransactionPartitions,
     shard::{AddMode, AddPartitions},
@@ -233,7 +230,7 @@ impl TransactionVerifier {
             result = self.channel.call(image, destination, to_wire(transaction, replicas)) => result,
             _ = self.metadata.wait_until(deadline, has_moved) => None,
         };
-        let (result, mut codes) = (result.ok_or(ErrorCode::NetworkException)?, BTreeMap::new());
+        let (result, mut codes) = (result.ok_or(ErrorCode::NetworkException)?, SortedMap::new());
         for topic in &result.topic_results {
             for one in &topic.results_by_partition {
                 codes
@@ -253,7 +250,7 @@ fn coordinator_and_epoch(image: &Image, transactional_id: &str) -> Option<(Broke
 }
 
 fn to_wire(transaction: ClientTransaction<'_>, replicas: &[&Partition]) -> AddPartitionsToTxnTransaction {
-    let mut topics: BTreeMap<(&str, TopicId), BTreeSet<PartitionIndex>> = BTreeMap::new();
+    let mut topics: SortedMap<(&str, TopicId), SortedSet<PartitionIndex>> = SortedMap::new();
     for replica in replicas {
         topics.entry((replica.topic(), replica.id().topic_id)).or_default().insert(replica.id().partition);
     }

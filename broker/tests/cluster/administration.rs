@@ -3,6 +3,7 @@
 
 use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, metadata, produce, run};
 use client::Connection;
+use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::TopicId,
@@ -20,7 +21,7 @@ use protocol::{
     record_batch::{BatchHeader, records},
 };
 use runtime::{sync, task, time};
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 #[test]
 fn create_partitions_is_visible_in_metadata_when_broker_responds() {
@@ -119,9 +120,9 @@ async fn replicas(connection: &Connection, topic: &str) -> Vec<i32> {
 }
 
 /// Produces values one at a time to the current leader until `stop` fires. Returns the acknowledged values by offset.
-async fn write(mut stop: sync::oneshot::Receiver<()>) -> BTreeMap<i64, String> {
+async fn write(mut stop: sync::oneshot::Receiver<()>) -> SortedMap<i64, String> {
     let bootstrap = Cluster::connect(1).await;
-    let mut acknowledged = BTreeMap::new();
+    let mut acknowledged = SortedMap::new();
     let mut to_leader = Cluster::connect(leader(&bootstrap, "orders", 0).await).await;
     for number in 0.. {
         if stop.try_recv().is_ok() {
@@ -146,8 +147,8 @@ async fn write(mut stop: sync::oneshot::Receiver<()>) -> BTreeMap<i64, String> {
 }
 
 /// Returns the records of partition 0 by offset, up to at least `end`.
-async fn read(connection: &Connection, topic_id: TopicId, end: i64) -> BTreeMap<i64, String> {
-    let mut found = BTreeMap::new();
+async fn read(connection: &Connection, topic_id: TopicId, end: i64) -> SortedMap<i64, String> {
+    let mut found = SortedMap::new();
     let mut next = 0;
     while next < end {
         let partition =

@@ -16,6 +16,7 @@ use crate::{
 };
 use bytes::Bytes;
 use client::Connection;
+use collections::SortedSet;
 use protocol::{
     api::{self, API_TABLE, Api, Plane},
     error_code::ErrorCode,
@@ -28,7 +29,7 @@ use runtime::{
     sync::{Lock, LockRank},
     time,
 };
-use std::{collections::BTreeSet, fmt::Debug, sync::Arc, time::Duration};
+use std::{fmt::Debug, sync::Arc, time::Duration};
 use tracing::{Dispatch, field::Field, span, subscriber::NoSubscriber};
 
 const TOPIC_DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
@@ -54,13 +55,13 @@ const CONFIGS_DENIED: &[ErrorCode] = &[TOPIC_DENIED, CLUSTER_DENIED, GROUP_DENIE
 struct Requester {
     connection: Connection,
     is_to_controller: bool,
-    keys: BTreeSet<i16>,
+    keys: SortedSet<i16>,
 }
 
 impl Requester {
     async fn connect(address: &str) -> Self {
         let is_to_controller = address == Cluster::controller_address(1);
-        Self { connection: connect(address).await, is_to_controller, keys: BTreeSet::new() }
+        Self { connection: connect(address).await, is_to_controller, keys: SortedSet::new() }
     }
 
     async fn send<R: Request<Response: Debug>>(
@@ -445,7 +446,7 @@ fn inter_broker_listener_serves_followers_but_not_consumers_when_clients_are_den
         restart(&mut cluster, 1, ONLY_ADMIN, &[]).await;
         Cluster::connect(1).await;
         let connection = Cluster::connect_as_broker(1).await;
-        let mut sender = Requester { connection, is_to_controller: false, keys: BTreeSet::new() };
+        let mut sender = Requester { connection, is_to_controller: false, keys: SortedSet::new() };
         sender.send(12, fetch_request("orders", id, 0, 1, 100), &[TOPIC_DENIED]).await;
 
         // The error for an unknown topic shows that the request passed authorization.

@@ -12,6 +12,7 @@ use crate::{
     support::{CLUSTER, Cluster, batch, connect, connect_to_leader, create_topic, eventually, metadata, run, text},
 };
 use bytes::{Bytes, BytesMut};
+use collections::SortedSet;
 use generator::{Scale, TOPIC, Target, WorstRequest};
 use protocol::{
     api::{self, API_TABLE, Api, Plane},
@@ -28,7 +29,7 @@ use runtime::{
     sync::{Lock, LockRank},
     time,
 };
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tracing::{Dispatch, subscriber::NoSubscriber};
 
 #[global_allocator]
@@ -184,7 +185,7 @@ impl Subject {
     /// Checks the lowest and the highest version of each API on a plane.
     async fn check_plane(&mut self, plane: Plane) {
         for api in API_TABLE.iter().filter(|api| api.is_on(plane)) {
-            for version in BTreeSet::from([api.min, api.max]) {
+            for version in SortedSet::from([api.min, api.max]) {
                 if self.has_rights {
                     self.restore().await;
                 }

@@ -4,6 +4,7 @@ use crate::support::{
     Cluster, batch, batch_of, connect_to_leader, create_topic, eventually, leader, list_offset, metadata, produce, run,
 };
 use client::{Admin, ClusterOptions, Connection, PartitionName};
+use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence},
@@ -19,7 +20,7 @@ use runtime::{
     simulation::{self, disk::FileCorruption},
     time,
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 fn admin(nodes: i32) -> Admin {
     let options = ClusterOptions::new((1..=nodes).map(Cluster::address));
@@ -51,7 +52,7 @@ fn deleted_records_stay_deleted_after_leader_failover() {
             assert_eq!(produce(&to_leader, "orders", 0, batch(&["one", "two"]), -1).await.error_code, 0);
         }
         let partition = PartitionName::new("orders", PartitionIndex(0));
-        let before = |offset| BTreeMap::from([(partition.clone(), offset)]);
+        let before = |offset| SortedMap::from([(partition.clone(), offset)]);
         let deleted = admin(3).delete_records(&before(Some(Offset(7)))).await.unwrap();
         assert_eq!(deleted[&partition].as_ref().unwrap(), &Offset(7));
         assert_eq!(list_offset(&to_leader, "orders", -2, 5).await, (0, 7));
@@ -104,7 +105,7 @@ fn follower_rejoins_isr_when_leader_log_starts_inside_batch() {
         let partition = PartitionName::new("orders", PartitionIndex(0));
         let committed = async || list_offset(&to_leader, "orders", -1, 5).await == (0, 12);
         eventually("all records to be committed", committed).await;
-        let inside = BTreeMap::from([(partition.clone(), Some(Offset(6)))]);
+        let inside = SortedMap::from([(partition.clone(), Some(Offset(6)))]);
         assert_eq!(admin(3).delete_records(&inside).await.unwrap()[&partition].as_ref().unwrap(), &Offset(6));
         cluster.boot(follower);
         eventually("a full ISR", async || {
@@ -134,7 +135,7 @@ fn invalid_delete_records_returns_same_error_codes_as_kafka() {
         assert_eq!(delete(&to_leader, "nothing", 0).await, ErrorCode::UnknownTopicOrPartition);
         assert_eq!(delete(&to_leader, "table", 0).await, ErrorCode::PolicyViolation);
         assert_eq!(delete(&to_leader, "orders", 0).await, ErrorCode::None);
-        let unknown = BTreeMap::from([(PartitionName::new("nothing", PartitionIndex(0)), None)]);
+        let unknown = SortedMap::from([(PartitionName::new("nothing", PartitionIndex(0)), None)]);
         let outcomes = admin(1).delete_records(&unknown).await.unwrap();
         let error = outcomes.into_values().next().unwrap().unwrap_err();
         assert_eq!(error.code(), Some(ErrorCode::UnknownTopicOrPartition));

@@ -6,24 +6,21 @@ use client::{
     ClusterOptions, Consumer, ConsumerError, ConsumerOptions, ConsumerProtocol, GroupError, GroupOptions,
     GroupProtocol, Producer, ProducerOptions, ProducerRecord,
 };
+use collections::{SortedMap, SortedSet};
 use protocol::{error_code::ErrorCode, ids::PartitionIndex};
 use runtime::{
     sync::{Lock, LockRank},
     task::{self, JoinHandle},
     time,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 const PARTITIONS: i32 = 6;
 const SHORT: Duration = Duration::from_millis(100);
 const LONG: Duration = Duration::from_secs(20);
 
 /// The partitions and offsets that each member has consumed, by member name.
-type Reads = Arc<Lock<BTreeMap<&'static str, BTreeSet<(i32, i64)>>>>;
+type Reads = Arc<Lock<SortedMap<&'static str, SortedSet<(i32, i64)>>>>;
 
 fn client() -> client::Cluster {
     client::Cluster::new(ClusterOptions::new((1..=3).map(Cluster::address)))
@@ -70,10 +67,10 @@ async fn produce_round(producer: &Producer) {
 
 /// Waits until every record of the first `rounds` rounds has been consumed by some member.
 async fn await_consumed(reads: &Reads, rounds: i64) {
-    let expected: BTreeSet<(i32, i64)> =
+    let expected: SortedSet<(i32, i64)> =
         (0..PARTITIONS).flat_map(|partition| (0..rounds).map(move |offset| (partition, offset))).collect();
     eventually("every record", async || {
-        let read: BTreeSet<(i32, i64)> = reads.lock().values().flatten().copied().collect();
+        let read: SortedSet<(i32, i64)> = reads.lock().values().flatten().copied().collect();
         read == expected
     })
     .await;
@@ -83,7 +80,7 @@ async fn await_consumed(reads: &Reads, rounds: i64) {
 async fn await_balanced(members: &[&Consumer]) {
     eventually("a balanced assignment", async || {
         let shares: Vec<usize> = members.iter().map(|member| member.assignment().len()).collect();
-        let all: BTreeSet<_> = members.iter().flat_map(|member| member.assignment()).collect();
+        let all: SortedSet<_> = members.iter().flat_map(|member| member.assignment()).collect();
         all.len() as i32 == PARTITIONS && shares.iter().all(|share| *share == PARTITIONS as usize / members.len())
     })
     .await;
@@ -115,7 +112,7 @@ fn group_skips_no_record_after_member_crash_and_coordinator_failover() {
     for seed in 51..54 {
         run(seed, || async {
             let (mut cluster, producer) = cluster().await;
-            let reads: Reads = Arc::new(Lock::new(LockRank::Outermost, BTreeMap::new()));
+            let reads: Reads = Arc::new(Lock::new(LockRank::Outermost, SortedMap::new()));
             let (_one, first) = reading("one", &reads, consumer_protocol());
             produce_round(&producer).await;
             let (_two, second) = reading("two", &reads, consumer_protocol());
@@ -157,7 +154,7 @@ fn group_changes_protocol_only_when_empty_if_migration_is_disabled() {
     run(55, || async {
         let (_cluster, producer) = cluster_with("Disabled").await;
         produce_round(&producer).await;
-        let reads: Reads = Arc::new(Lock::new(LockRank::Outermost, BTreeMap::new()));
+        let reads: Reads = Arc::new(Lock::new(LockRank::Outermost, SortedMap::new()));
         let (reading, member) = reading("before", &reads, classic());
         await_balanced(&[&member]).await;
         await_consumed(&reads, 1).await;
@@ -189,7 +186,7 @@ fn group_upgrades_and_downgrades_online_while_consuming() {
     for seed in 56..58 {
         run(seed, || async {
             let (_cluster, producer) = cluster().await;
-            let reads: Reads = Arc::new(Lock::new(LockRank::Outermost, BTreeMap::new()));
+            let reads: Reads = Arc::new(Lock::new(LockRank::Outermost, SortedMap::new()));
             let (one, first) = reading("one", &reads, classic());
             let (two, second) = reading("two", &reads, classic());
             await_balanced(&[&first, &second]).await;

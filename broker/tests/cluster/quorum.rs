@@ -6,6 +6,7 @@ use crate::support::{
     CLUSTER, Cluster, batch, connect_to_leader, create_topic, eventually, produce, run, simulated_node, with_configs,
 };
 use client::Connection;
+use collections::SortedMap;
 use controller::Controller;
 use metadata::{config::Properties, image::Image};
 use protocol::{
@@ -24,7 +25,6 @@ use runtime::{
     time,
 };
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
@@ -34,18 +34,18 @@ const THREE: &[i32] = &[101, 102, 103];
 /// A cluster in which node `n` has the address 10.0.0.n. Broker ids start at 1, controller ids at 101.
 #[derive(Default)]
 struct QuorumCluster {
-    nodes: BTreeMap<i32, (NodeId, disk::SimDisk)>,
+    nodes: SortedMap<i32, (NodeId, disk::SimDisk)>,
     /// The voters configured for the processes that start next.
     voters: Vec<i32>,
     configs: Vec<(&'static str, &'static str)>,
-    controllers: Arc<Mutex<BTreeMap<i32, Weak<Controller>>>>,
-    failures: Arc<Mutex<BTreeMap<i32, String>>>,
+    controllers: Arc<Mutex<SortedMap<i32, Weak<Controller>>>>,
+    failures: Arc<Mutex<SortedMap<i32, String>>>,
     /// If set, the processes that start next keep the results of their readiness checks here.
     readiness: Option<Readiness>,
 }
 
 /// Why each node is not ready, if it is not.
-type Readiness = Arc<Mutex<BTreeMap<i32, Option<&'static str>>>>;
+type Readiness = Arc<Mutex<SortedMap<i32, Option<&'static str>>>>;
 
 /// Checks the readiness of a dedicated node periodically, on its own clock.
 fn check_readiness(id: i32, running: &node::RunningNode, readiness: Option<Readiness>) {

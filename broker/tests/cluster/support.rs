@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use client::{BrokerIdentity, ClientError, Connection, ConnectionOptions};
+use collections::SortedMap;
 use metadata::{config::Properties, image::Image, record::Record};
 use node::{Node, NodeConfig, NodeRoles};
 use protocol::{
@@ -29,7 +30,7 @@ use runtime::{
     sync::{self, ShutdownTrigger},
     time::{self, Instant},
 };
-use std::{collections::BTreeMap, future::Future, path::Path, time::Duration};
+use std::{future::Future, path::Path, time::Duration};
 
 pub const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 /// Lets a node start with buffers and timeouts that are smaller than Kafka allows.
@@ -49,7 +50,7 @@ struct Host {
 
 /// A cluster of combined nodes with ids 1 to n. Node n has the address 10.0.0.n.
 pub struct Cluster {
-    hosts: BTreeMap<i32, Host>,
+    hosts: SortedMap<i32, Host>,
     properties: Properties,
     /// Whether the configuration has a single listener for both clients and brokers.
     one_listener: bool,

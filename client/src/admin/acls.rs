@@ -3,6 +3,7 @@
 use super::Admin;
 use crate::ClientError;
 use crate::wire::text;
+use collections::SortedSet;
 use protocol::acl::{ANY, AclBinding, AclFilter, AclOperation, AclPermission, MATCH, PatternType, ResourceType};
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
@@ -10,7 +11,6 @@ use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
 use protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use runtime::time;
-use std::collections::BTreeSet;
 
 impl Admin {
     /// Creates ACLs (CreateAcls). Creating one that exists has no effect. A broker may apply them after the response.
@@ -41,7 +41,7 @@ impl Admin {
         &self,
         filter: &AclFilter,
         broker: Option<BrokerId>,
-    ) -> Result<BTreeSet<AclBinding>, ClientError> {
+    ) -> Result<SortedSet<AclBinding>, ClientError> {
         let filter = filter_to_wire(filter);
         let request = DescribeAclsRequest::default()
             .with_resource_type_filter(filter.resource_type_filter)
@@ -57,7 +57,7 @@ impl Admin {
             None => self.call(&request, deadline).await?,
         };
         ClientError::check(response.error_code, response.error_message.as_deref())?;
-        let mut acls = BTreeSet::new();
+        let mut acls = SortedSet::new();
         for resource in &response.resources {
             for acl in &resource.acls {
                 let codes = [resource.resource_type, resource.pattern_type, acl.operation, acl.permission_type];
@@ -73,10 +73,10 @@ impl Admin {
     ///
     /// # Errors
     /// When no broker responds, or the first error for a filter. The others may have been applied.
-    pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<BTreeSet<AclBinding>, ClientError> {
+    pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<SortedSet<AclBinding>, ClientError> {
         let request = DeleteAclsRequest::default().with_filters(filters.iter().map(filter_to_wire).collect());
         let response = self.call(&request, time::now() + self.timeout).await?;
-        let mut deleted = BTreeSet::new();
+        let mut deleted = SortedSet::new();
         for result in &response.filter_results {
             ClientError::check(result.error_code, result.error_message.as_deref())?;
             for acl in &result.matching_acls {

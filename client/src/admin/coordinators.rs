@@ -9,11 +9,11 @@ use super::{ATTEMPT_TIMEOUT, Admin, AdminResults, back_off};
 use crate::ClientError;
 use crate::cluster::ConnectionPurpose;
 use crate::cluster::coordinator::{CoordinatorType, coordinators};
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::Request;
 use runtime::time::{self, Instant};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The timeout for connecting to a coordinator. After it, the coordinator is looked up again, because the broker may
@@ -46,7 +46,7 @@ pub(super) trait AdminApiHandler {
 }
 
 /// The groups of each coordinator, and the groups whose lookup failed.
-type CoordinatorLookup = (BTreeMap<BrokerId, Vec<String>>, Vec<(String, ClientError)>);
+type CoordinatorLookup = (SortedMap<BrokerId, Vec<String>>, Vec<(String, ClientError)>);
 
 impl Admin {
     /// Sends the request for each group to its coordinator, and returns a result for every group. If a coordinator is
@@ -54,7 +54,7 @@ impl Admin {
     pub(super) async fn call_coordinators<Q: AdminApiHandler>(
         &self,
         handler: &Q,
-        groups: &BTreeSet<String>,
+        groups: &SortedSet<String>,
         deadline: Instant,
     ) -> AdminResults<Q::Output> {
         let mut results = AdminResults::new();
@@ -81,10 +81,10 @@ impl Admin {
     async fn find_coordinators(
         &self,
         coordinator_type: CoordinatorType,
-        groups: &BTreeSet<String>,
+        groups: &SortedSet<String>,
         deadline: Instant,
     ) -> CoordinatorLookup {
-        let (mut found, mut failed) = (BTreeMap::new(), Vec::new());
+        let (mut found, mut failed) = (SortedMap::new(), Vec::new());
         let mut remaining = groups.clone();
         while let Some(first) = remaining.first().cloned() {
             let request = |version| coordinator_type.request(version, remaining.iter().map(String::as_str));

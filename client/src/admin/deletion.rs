@@ -4,10 +4,10 @@ use super::{Admin, LeaderResults};
 use crate::ClientError;
 use crate::PartitionName;
 use crate::wire::by_topic;
+use collections::SortedMap;
 use protocol::ids::{Offset, PartitionIndex};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
-use std::collections::BTreeMap;
 
 /// The offset that stands for the high watermark in a DeleteRecords request.
 const HIGH_WATERMARK: i64 = -1;
@@ -15,7 +15,7 @@ const HIGH_WATERMARK: i64 = -1;
 /// The result for each partition: its low watermark, the lowest log start offset among the live replicas.
 pub type DeleteRecordsResults = LeaderResults<Offset>;
 
-type RecordsToDelete = BTreeMap<PartitionName, Option<Offset>>;
+type RecordsToDelete = SortedMap<PartitionName, Option<Offset>>;
 
 impl Admin {
     /// Deletes the records before the given offset in each partition; `None` deletes up to the high watermark

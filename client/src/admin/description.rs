@@ -2,6 +2,7 @@
 //! wire format.
 
 use crate::ClientError;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
 use protocol::messages::create_topics_response::CreatableTopicResult;
@@ -11,7 +12,6 @@ use protocol::messages::describe_topic_partitions_response::DescribeTopicPartiti
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{DescribeClusterResponse, StrBytes, WireBrokerId, topic_name};
-use std::collections::BTreeMap;
 
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,9 +24,9 @@ pub struct NewTopic {
     pub replication_factor: Option<i16>,
     /// A manual replica assignment for each partition, preferred leader first. If it is set, the two counts above must
     /// be `None`.
-    pub assignments: BTreeMap<PartitionIndex, Vec<BrokerId>>,
+    pub assignments: SortedMap<PartitionIndex, Vec<BrokerId>>,
     /// The topic-level configuration overrides.
-    pub configs: BTreeMap<String, String>,
+    pub configs: SortedMap<String, String>,
 }
 
 impl NewTopic {
@@ -343,7 +343,7 @@ impl AlterConfigOp {
 }
 
 /// The operations on the configuration of one resource, by key.
-pub type AlterConfigOps = BTreeMap<String, AlterConfigOp>;
+pub type AlterConfigOps = SortedMap<String, AlterConfigOp>;
 
 /// The configuration of a resource, or the error that the broker returned for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -351,7 +351,7 @@ pub struct ConfigDescription {
     /// The described resource.
     pub resource: ConfigResource,
     /// The configuration entries, by key.
-    pub entries: Result<BTreeMap<String, ConfigEntry>, ClientError>,
+    pub entries: Result<SortedMap<String, ConfigEntry>, ClientError>,
 }
 
 /// The value and attributes of one configuration key.

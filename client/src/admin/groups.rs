@@ -15,6 +15,7 @@ use super::coordinators::{AdminApiHandler, is_coordinator_error};
 use super::{Admin, AdminResults, back_off};
 use crate::ClientError;
 use crate::wire::text;
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::{
@@ -22,7 +23,6 @@ use protocol::messages::{
     DescribeGroupsRequest, DescribeGroupsResponse, GroupId, ListGroupsRequest,
 };
 use runtime::time::{self, Instant};
-use std::collections::{BTreeMap, BTreeSet};
 
 impl Admin {
     /// Lists the groups of the cluster, sorted by group id (ListGroups). A non-empty `states` (KIP-518) or `types`
@@ -35,8 +35,8 @@ impl Admin {
     /// support a filter.
     pub async fn list_groups(
         &self,
-        states: &BTreeSet<GroupState>,
-        types: &BTreeSet<GroupType>,
+        states: &SortedSet<GroupState>,
+        types: &SortedSet<GroupType>,
     ) -> Result<Vec<GroupListing>, ClientError> {
         let deadline = time::now() + self.timeout;
         let request = ListGroupsRequest::default()
@@ -63,8 +63,8 @@ impl Admin {
         &self,
         request: &ListGroupsRequest,
         deadline: Instant,
-    ) -> Result<BTreeMap<String, GroupListing>, ClientError> {
-        let mut listed = BTreeMap::new();
+    ) -> Result<SortedMap<String, GroupListing>, ClientError> {
+        let mut listed = SortedMap::new();
         for broker in self.describe_cluster().await?.brokers {
             let destination = Destination::Coordinator(broker.broker_id);
             let response = self.call_once(destination, &|_| request.clone(), deadline).await?;
@@ -80,11 +80,11 @@ impl Admin {
     ///
     /// # Errors
     /// Errors are returned per group: `GROUP_ID_NOT_FOUND` if the group does not exist.
-    pub async fn describe_groups(&self, groups: &BTreeSet<String>) -> AdminResults<GroupDescription> {
+    pub async fn describe_groups(&self, groups: &SortedSet<String>) -> AdminResults<GroupDescription> {
         let deadline = time::now() + self.timeout;
         let mut results = self.call_coordinators(&DescribeConsumerGroupsHandler, groups, deadline).await;
         let others = results.iter().filter(|(_, result)| result.as_ref().is_err_and(may_be_classic));
-        let others: BTreeSet<String> = others.map(|(group, _)| group.clone()).collect();
+        let others: SortedSet<String> = others.map(|(group, _)| group.clone()).collect();
         if !others.is_empty() {
             results.extend(self.call_coordinators(&DescribeClassicGroupsHandler, &others, deadline).await);
         }
@@ -97,7 +97,7 @@ impl Admin {
     ///
     /// # Errors
     /// Errors are returned per group: `NON_EMPTY_GROUP` if the group has members.
-    pub async fn delete_groups(&self, groups: &BTreeSet<String>) -> AdminResults<()> {
+    pub async fn delete_groups(&self, groups: &SortedSet<String>) -> AdminResults<()> {
         self.call_coordinators(&DeleteGroupsHandler, groups, time::now() + self.timeout).await
     }
 }

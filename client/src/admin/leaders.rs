@@ -3,21 +3,21 @@
 use super::{ATTEMPT_TIMEOUT, Admin, back_off, metadata_request};
 use crate::ClientError;
 use crate::PartitionName;
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::{MetadataResponse, Request};
 use runtime::time;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The result for each partition of a call.
-pub type LeaderResults<T> = BTreeMap<PartitionName, Result<T, ClientError>>;
+pub type LeaderResults<T> = SortedMap<PartitionName, Result<T, ClientError>>;
 
 impl Admin {
     /// Sends each leader the request for its partitions, and returns a result for every partition. Follows leader
     /// changes until the timeout.
     pub(super) async fn call_leaders<R: Request + Clone, T>(
         &self,
-        mut remaining: BTreeSet<PartitionName>,
+        mut remaining: SortedSet<PartitionName>,
         request: impl Fn(&[PartitionName]) -> R,
         parse: impl Fn(&R::Response) -> LeaderResults<T>,
     ) -> Result<LeaderResults<T>, ClientError> {
@@ -25,7 +25,7 @@ impl Admin {
         let mut results = LeaderResults::new();
         let mut failures = 0u32;
         loop {
-            let topics: BTreeSet<&str> = remaining.iter().map(|name| &*name.topic).collect();
+            let topics: SortedSet<&str> = remaining.iter().map(|name| &*name.topic).collect();
             let lookup = metadata_request(topics.into_iter());
             let metadata = self.call(&lookup, deadline).await?;
             for (leader, partitions) in by_leader(&metadata, &remaining, &mut results) {
@@ -56,10 +56,10 @@ impl Admin {
 /// Groups the partitions that have a leader by that leader, and records an error for each one whose lookup failed.
 fn by_leader<T>(
     metadata: &MetadataResponse,
-    partitions: &BTreeSet<PartitionName>,
+    partitions: &SortedSet<PartitionName>,
     results: &mut LeaderResults<T>,
-) -> BTreeMap<BrokerId, Vec<PartitionName>> {
-    let topics: BTreeMap<&str, _> =
+) -> SortedMap<BrokerId, Vec<PartitionName>> {
+    let topics: SortedMap<&str, _> =
         metadata.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic))).collect();
     let unknown = || ClientError::Broker { code: ErrorCode::UnknownTopicOrPartition, message: None };
     let leader_of = |name: &PartitionName| {
@@ -68,7 +68,7 @@ fn by_leader<T>(
         let partition = topic.partitions.iter().find(|partition| partition.partition_index == name.partition.0);
         Ok(BrokerId::from_wire(partition.ok_or_else(unknown)?.leader_id.0))
     };
-    let mut led: BTreeMap<BrokerId, Vec<PartitionName>> = BTreeMap::new();
+    let mut led: SortedMap<BrokerId, Vec<PartitionName>> = SortedMap::new();
     for name in partitions {
         match leader_of(name) {
             Ok(Some(leader)) => led.entry(leader).or_default().push(name.clone()),

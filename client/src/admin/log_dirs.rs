@@ -4,13 +4,13 @@ use super::Admin;
 use crate::ClientError;
 use crate::PartitionName;
 use crate::wire::indexes_by_topic;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, topic_name};
 use runtime::time;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// One log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct LogDirDescription {
     /// Whether the directory has failed, in which case it lists no replica.
     pub is_offline: bool,
     /// The replicas in the directory, without those that are still moving to it.
-    pub replicas: BTreeSet<PartitionName>,
+    pub replicas: SortedSet<PartitionName>,
 }
 
 impl Admin {
@@ -43,12 +43,12 @@ impl Admin {
         &self,
         broker: BrokerId,
         only: Option<&[PartitionName]>,
-    ) -> Result<BTreeMap<PartitionName, u64>, ClientError> {
+    ) -> Result<SortedMap<PartitionName, u64>, ClientError> {
         let topic = |name, indexes| DescribableLogDirTopic::default().with_topic(name).with_partitions(indexes);
         let request = DescribeLogDirsRequest::default().with_topics(only.map(|only| indexes_by_topic(only, topic)));
         let response = self.call_broker(broker, &request, time::now() + self.timeout).await?;
         ClientError::check(response.error_code, None)?;
-        let mut sizes = BTreeMap::new();
+        let mut sizes = SortedMap::new();
         for topic in response.results.iter().flat_map(|directory| &directory.topics) {
             for log in topic.partitions.iter().filter(|log| !log.is_future_key) {
                 let tp = PartitionName::new(topic.name.as_str(), PartitionIndex(log.partition_index));

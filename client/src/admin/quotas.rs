@@ -3,12 +3,12 @@
 use super::Admin;
 use crate::ClientError;
 use crate::wire::text;
+use collections::SortedMap;
 use protocol::messages::alter_client_quotas_request::{self, EntityData, OpData};
 use protocol::messages::describe_client_quotas_request::ComponentData;
 use protocol::messages::describe_client_quotas_response::EntryData;
 use protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use runtime::time;
-use std::collections::BTreeMap;
 
 /// Selects the entities of one type that a quota filter matches (`ClientQuotaFilterComponent`).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,9 +25,9 @@ pub enum QuotaMatch {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientQuota {
     /// The entity's name by entity type; `None` is the default entity.
-    pub entity: BTreeMap<String, Option<String>>,
+    pub entity: SortedMap<String, Option<String>>,
     /// The limits, by keys such as `producer_byte_rate`.
-    pub values: BTreeMap<String, f64>,
+    pub values: SortedMap<String, f64>,
 }
 
 impl ClientQuota {

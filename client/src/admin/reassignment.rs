@@ -4,6 +4,7 @@ use super::{Admin, AdminResults, call::Destination};
 use crate::ClientError;
 use crate::PartitionName;
 use crate::wire::{by_topic, indexes_by_topic};
+use collections::SortedMap;
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::elect_leaders_request::TopicPartitions;
@@ -12,7 +13,6 @@ use protocol::messages::{
     UnregisterBrokerRequest, WireBrokerId,
 };
 use runtime::time;
-use std::collections::BTreeMap;
 
 /// The type of a leader election (Kafka's `ElectionType`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +95,7 @@ impl Admin {
     /// `topic-partition`.
     pub async fn alter_partition_reassignments(
         &self,
-        targets: &BTreeMap<PartitionName, Option<Vec<BrokerId>>>,
+        targets: &SortedMap<PartitionName, Option<Vec<BrokerId>>>,
     ) -> Result<AdminResults<()>, ClientError> {
         self.reassign(targets, true).await
     }
@@ -107,14 +107,14 @@ impl Admin {
     /// The same.
     pub async fn move_replicas(
         &self,
-        targets: &BTreeMap<PartitionName, Option<Vec<BrokerId>>>,
+        targets: &SortedMap<PartitionName, Option<Vec<BrokerId>>>,
     ) -> Result<AdminResults<()>, ClientError> {
         self.reassign(targets, false).await
     }
 
     async fn reassign(
         &self,
-        targets: &BTreeMap<PartitionName, Option<Vec<BrokerId>>>,
+        targets: &SortedMap<PartitionName, Option<Vec<BrokerId>>>,
         may_change_factor: bool,
     ) -> Result<AdminResults<()>, ClientError> {
         let deadline = time::now() + self.timeout;
@@ -146,12 +146,12 @@ impl Admin {
     ///
     /// # Errors
     /// When the controller returns an error, or no broker responds.
-    pub async fn list_partition_reassignments(&self) -> Result<BTreeMap<PartitionName, Reassignment>, ClientError> {
+    pub async fn list_partition_reassignments(&self) -> Result<SortedMap<PartitionName, Reassignment>, ClientError> {
         let request =
             ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(self.attempt_timeout_ms());
         let response = self.call(&request, time::now() + self.timeout).await?;
         ClientError::check(response.error_code, response.error_message.as_deref())?;
-        let mut running = BTreeMap::new();
+        let mut running = SortedMap::new();
         for topic in &response.topics {
             for partition in &topic.partitions {
                 let without = |excluded: &[WireBrokerId]| -> Vec<BrokerId> {

@@ -3,6 +3,7 @@
 use super::Admin;
 use crate::ClientError;
 use crate::wire::text;
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use protocol::messages::describe_user_scram_credentials_request::UserName;
@@ -11,7 +12,6 @@ use protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCred
 use protocol::security::{SCRAM_ITERATIONS, ScramMechanism};
 use runtime::time;
 use security::sasl::scram;
-use std::collections::BTreeMap;
 
 /// The mechanism and iteration count of one SCRAM credential, as in Kafka's class of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,12 +94,12 @@ impl Admin {
     pub async fn describe_user_scram_credentials(
         &self,
         user: Option<&str>,
-    ) -> Result<BTreeMap<String, Vec<ScramCredentialInfo>>, ClientError> {
+    ) -> Result<SortedMap<String, Vec<ScramCredentialInfo>>, ClientError> {
         let users = user.map(|name| vec![UserName::default().with_name(text(name))]);
         let request = DescribeUserScramCredentialsRequest::default().with_users(users);
         let response = self.call(&request, time::now() + self.timeout).await?;
         ClientError::check(response.error_code, response.error_message.as_deref())?;
-        let mut credentials = BTreeMap::new();
+        let mut credentials = SortedMap::new();
         for result in response.results.iter().filter(|result| result.error_code != ErrorCode::ResourceNotFound.code()) {
             ClientError::check(result.error_code, result.error_message.as_deref())?;
             let infos = result.credential_infos.iter().map(ScramCredentialInfo::from_wire);

@@ -52,7 +52,7 @@ fn create_partitions_increases_count_and_rejects_decrease() {
         let admin = admin(&cluster);
         admin.create_topics(&[NewTopic::new("payments", 3, 1)], false).await.expect("the broker responds");
         cluster.inject(api::CREATE_PARTITIONS, [RequestFault::Reject(ErrorCode::NotController)]);
-        let counts = |count| BTreeMap::from([("payments".to_owned(), count), ("gone".to_owned(), count)]);
+        let counts = |count| SortedMap::from([("payments".to_owned(), count), ("gone".to_owned(), count)]);
         let grown = admin.create_partitions(&counts(5), false).await.expect("the broker responds");
         assert_eq!(grown["payments"], Ok(()));
         assert_eq!(grown["gone"].as_ref().map_err(ClientError::code), Err(Some(ErrorCode::UnknownTopicOrPartition)));

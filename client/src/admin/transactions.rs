@@ -10,6 +10,7 @@ use crate::ClientError;
 use crate::PartitionName;
 use crate::cluster::coordinator::CoordinatorType;
 use crate::wire::{indexes_by_topic, millis, text};
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{
     BrokerId, CoordinatorEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis,
@@ -23,7 +24,6 @@ use protocol::messages::{
 };
 use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC};
 use runtime::time::{self, Instant};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Selects the transactional ids that match all fields. The default selects every id.
@@ -32,7 +32,7 @@ pub struct TransactionFilter {
     /// Kafka's names of the states, such as `Ongoing`. Empty for any state.
     pub states: Vec<String>,
     /// The current producer ids. Empty for any producer.
-    pub producer_ids: BTreeSet<ProducerId>,
+    pub producer_ids: SortedSet<ProducerId>,
     /// The minimum time since the transaction began (KIP-994).
     pub running_for: Option<Duration>,
     /// A regular expression that must match the whole transactional id (KIP-1152).
@@ -64,7 +64,7 @@ pub struct TransactionDescription {
     /// When the current or last transaction began, if there was one.
     pub start: Option<WallMillis>,
     /// The partitions of the transaction. Kafka omits those that already have their marker.
-    pub partitions: BTreeSet<PartitionName>,
+    pub partitions: SortedSet<PartitionName>,
 }
 
 /// The state of one producer in one partition.
@@ -91,7 +91,7 @@ impl Admin {
     pub async fn list_transactions(
         &self,
         filter: &TransactionFilter,
-    ) -> Result<BTreeMap<String, TransactionListing>, ClientError> {
+    ) -> Result<SortedMap<String, TransactionListing>, ClientError> {
         let deadline = time::now() + self.timeout;
         let request = ListTransactionsRequest::default()
             .with_state_filters(filter.states.iter().map(|state| text(state)).collect())
@@ -111,8 +111,8 @@ impl Admin {
         &self,
         request: &ListTransactionsRequest,
         deadline: Instant,
-    ) -> Result<BTreeMap<String, TransactionListing>, ClientError> {
-        let mut listed = BTreeMap::new();
+    ) -> Result<SortedMap<String, TransactionListing>, ClientError> {
+        let mut listed = SortedMap::new();
         for broker in self.describe_cluster().await?.brokers {
             let coordinator = broker.broker_id;
             let destination = Destination::Coordinator(coordinator);
@@ -131,9 +131,9 @@ impl Admin {
     ///
     /// # Errors
     /// When any broker does not respond, or does not describe the topic.
-    pub async fn coordinator_epochs(&self) -> Result<Option<BTreeMap<PartitionIndex, CoordinatorEpoch>>, ClientError> {
+    pub async fn coordinator_epochs(&self) -> Result<Option<SortedMap<PartitionIndex, CoordinatorEpoch>>, ClientError> {
         let (request, deadline) = (metadata_request([TRANSACTION_STATE_TOPIC].into_iter()), time::now() + self.timeout);
-        let mut views = BTreeSet::new();
+        let mut views = SortedSet::new();
         for broker in self.describe_cluster().await?.brokers {
             let destination = Destination::Coordinator(broker.broker_id);
             let response = self.call_once(destination, &|_| request.clone(), deadline).await?;
@@ -144,7 +144,7 @@ impl Admin {
             };
             let epochs =
                 partitions.iter().map(|one| one.leader.map(|_| (one.partition, CoordinatorEpoch(one.leader_epoch.0))));
-            views.insert(epochs.collect::<Option<BTreeMap<_, _>>>());
+            views.insert(epochs.collect::<Option<SortedMap<_, _>>>());
         }
         Ok(views.pop_first().filter(|_| views.is_empty()).flatten())
     }
@@ -153,7 +153,7 @@ impl Admin {
     ///
     /// # Errors
     /// Errors are returned per id: `TRANSACTIONAL_ID_NOT_FOUND` if it does not exist.
-    pub async fn describe_transactions(&self, ids: &BTreeSet<String>) -> AdminResults<TransactionDescription> {
+    pub async fn describe_transactions(&self, ids: &SortedSet<String>) -> AdminResults<TransactionDescription> {
         self.call_coordinators(&DescribeTransactionsHandler, ids, time::now() + self.timeout).await
     }
 
@@ -162,7 +162,7 @@ impl Admin {
     ///
     /// # Errors
     /// Errors are returned per id: `CONCURRENT_TRANSACTIONS` if some markers are still missing at the timeout.
-    pub async fn fence_producers(&self, ids: &BTreeSet<String>) -> AdminResults<ProducerIdAndEpoch> {
+    pub async fn fence_producers(&self, ids: &SortedSet<String>) -> AdminResults<ProducerIdAndEpoch> {
         let handler = FenceProducersHandler { timeout_ms: self.attempt_timeout_ms() };
         self.call_coordinators(&handler, ids, time::now() + self.timeout).await
     }
@@ -173,7 +173,7 @@ impl Admin {
     /// When no broker responds. An error for a single partition is returned in that partition's result.
     pub async fn describe_producers(
         &self,
-        partitions: &BTreeSet<PartitionName>,
+        partitions: &SortedSet<PartitionName>,
         replica: Option<BrokerId>,
     ) -> Result<LeaderResults<Vec<ProducerDescription>>, ClientError> {
         let request = |partitions: &[PartitionName]| {
@@ -211,7 +211,7 @@ impl Admin {
                 .with_topics(indexes_by_topic(partitions, topic));
             WriteTxnMarkersRequest::default().with_markers(vec![marker])
         };
-        let results = self.call_leaders(BTreeSet::from([partition.clone()]), request, written_markers).await?;
+        let results = self.call_leaders(SortedSet::from([partition.clone()]), request, written_markers).await?;
         results.into_values().collect()
     }
 }

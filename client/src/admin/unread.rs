@@ -3,9 +3,9 @@
 use super::Admin;
 use crate::PartitionName;
 use crate::consumer::{Consumer, ConsumerError, ConsumerOptions, OffsetResetStrategy};
+use collections::SortedMap;
 use protocol::ids::{Offset, WallMillis};
 use runtime::time;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -23,8 +23,8 @@ impl Admin {
     /// time.
     pub async fn first_unread_timestamps(
         &self,
-        ranges: &BTreeMap<PartitionName, Range<Offset>>,
-    ) -> BTreeMap<PartitionName, WallMillis> {
+        ranges: &SortedMap<PartitionName, Range<Offset>>,
+    ) -> SortedMap<PartitionName, WallMillis> {
         let deadline = time::now() + self.timeout;
         let options = ConsumerOptions {
             auto_offset_reset: Some(OffsetResetStrategy::Earliest),
@@ -34,13 +34,13 @@ impl Admin {
             ..ConsumerOptions::default()
         };
         let consumer = Consumer::new(self.cluster.clone(), options);
-        let mut remaining: BTreeMap<&PartitionName, Offset> =
+        let mut remaining: SortedMap<&PartitionName, Offset> =
             ranges.iter().map(|(name, range)| (name, range.end)).collect();
         consumer.assign(remaining.keys().map(|name| (*name).clone()));
         for (name, range) in ranges {
             consumer.seek(name, range.start);
         }
-        let mut found = BTreeMap::new();
+        let mut found = SortedMap::new();
         while !remaining.is_empty() && time::now() < deadline {
             match consumer.poll(POLL_TIMEOUT).await {
                 Ok(records) => {

@@ -3,8 +3,8 @@
 //! The pool does no I/O: it decides when to connect, and the caller reports the result. `C` is the connection type.
 
 use crate::retry::Backoff;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, MonotonicMillis};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The class of requests that a connection carries. A broker responds in order on each connection, so each class of
@@ -58,14 +58,14 @@ pub(super) enum PoolLookup<C> {
 /// The connection state and failure count for each broker and purpose.
 #[derive(Debug)]
 pub(super) struct ConnectionPool<C> {
-    slots: BTreeMap<(BrokerId, ConnectionPurpose), Slot<C>>,
+    slots: SortedMap<(BrokerId, ConnectionPurpose), Slot<C>>,
     backoff: Backoff,
     attempts: u64,
 }
 
 impl<C: Clone> ConnectionPool<C> {
     pub(super) fn new(backoff: Backoff) -> Self {
-        Self { slots: BTreeMap::new(), backoff, attempts: 0 }
+        Self { slots: SortedMap::new(), backoff, attempts: 0 }
     }
 
     /// Returns the connection to `broker` for `purpose`, or starts an attempt if none is pending. Discards the slot if

@@ -6,11 +6,11 @@
 //! responses contain the other one, or when half of them do and a broker keeps rejecting the cached id.
 
 use crate::PartitionName;
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{MetadataResponse, WireBrokerId};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A topic's id changes when the Metadata responses with another id outnumber the rest by this margin. Each refresh
@@ -50,7 +50,7 @@ pub struct TopicMetadata {
     /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub is_internal: bool,
     /// The partitions, by index.
-    pub partitions: BTreeMap<PartitionIndex, PartitionMetadata>,
+    pub partitions: SortedMap<PartitionIndex, PartitionMetadata>,
 }
 
 /// The cached metadata of a partition.
@@ -80,14 +80,14 @@ pub struct Leader {
 pub struct ClusterView {
     cluster_id: Option<String>,
     controller: Option<BrokerId>,
-    brokers: BTreeMap<BrokerId, BrokerAddress>,
-    topics: BTreeMap<Arc<str>, Arc<TopicMetadata>>,
+    brokers: SortedMap<BrokerId, BrokerAddress>,
+    topics: SortedMap<Arc<str>, Arc<TopicMetadata>>,
     /// The error that the latest response returned for each requested topic, if any.
-    errors: BTreeMap<Arc<str>, ErrorCode>,
+    errors: SortedMap<Arc<str>, ErrorCode>,
     /// For each topic, another id that recent responses contain, and the margin by which they outnumber the rest.
-    disputed: BTreeMap<Arc<str>, (TopicId, u32)>,
+    disputed: SortedMap<Arc<str>, (TopicId, u32)>,
     /// The topics whose cached id a broker has rejected since the last Metadata response with that id.
-    rejected: BTreeSet<Arc<str>>,
+    rejected: SortedSet<Arc<str>>,
 }
 
 impl ClusterView {
@@ -102,7 +102,7 @@ impl ClusterView {
     }
 
     /// Returns the live brokers, by id.
-    pub fn brokers(&self) -> &BTreeMap<BrokerId, BrokerAddress> {
+    pub fn brokers(&self) -> &SortedMap<BrokerId, BrokerAddress> {
         &self.brokers
     }
 
@@ -138,7 +138,7 @@ impl ClusterView {
     /// Like [`Self::apply`], for a request for all topics. A cached topic that the response omits is marked as unknown.
     pub fn apply_listing(&mut self, response: &MetadataResponse) -> bool {
         let is_disputed = self.apply(response);
-        let listed: BTreeSet<&str> =
+        let listed: SortedSet<&str> =
             response.topics.iter().filter_map(|topic| topic.name.as_ref()).map(|name| name.as_str()).collect();
         let gone: Vec<Arc<str>> = self.topics.keys().filter(|name| !listed.contains(&***name)).cloned().collect();
         self.errors.extend(gone.into_iter().map(|name| (name, ErrorCode::UnknownTopicOrPartition)));

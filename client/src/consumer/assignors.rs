@@ -11,15 +11,15 @@ use super::consumer_protocol::Subscription;
 use super::membership::{Generation, MemberId};
 use crate::PartitionName;
 use bytes::Bytes;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::PartitionIndex;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The partition count of each topic. Topics that do not exist are omitted.
-pub type PartitionCounts = BTreeMap<Arc<str>, i32>;
+pub type PartitionCounts = SortedMap<Arc<str>, i32>;
 
 /// The partitions assigned to each member. Every member has an entry.
-pub type GroupAssignment = BTreeMap<MemberId, BTreeSet<PartitionName>>;
+pub type GroupAssignment = SortedMap<MemberId, SortedSet<PartitionName>>;
 
 /// A partition assignment strategy (`partition.assignment.strategy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,7 +119,7 @@ impl MemberInfo {
 
 /// Returns an assignment in which every member has no partitions.
 fn empty_assignment(members: &[&MemberInfo]) -> GroupAssignment {
-    members.iter().map(|member| (member.member_id.clone(), BTreeSet::new())).collect()
+    members.iter().map(|member| (member.member_id.clone(), SortedSet::new())).collect()
 }
 
 /// Returns the existing topics that any member subscribes to, sorted, with their partition counts.

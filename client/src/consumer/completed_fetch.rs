@@ -5,11 +5,12 @@
 
 use super::positions::FetchPosition;
 use bytes::Bytes;
+use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use protocol::record_batch::{
     BatchError, BatchHeader, EndTransactionMarker, Record, TimestampType, batches, check_crc, records,
 };
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// The configuration for validating and decoding fetched batches.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +41,7 @@ pub struct CompletedFetch {
     /// The aborted transactions that have not been reached yet, sorted by first offset.
     aborted: VecDeque<(ProducerId, Offset)>,
     /// The producers whose current transaction is aborted.
-    aborted_producers: BTreeSet<ProducerId>,
+    aborted_producers: SortedSet<ProducerId>,
     config: FetchConfig,
 }
 
@@ -63,7 +64,7 @@ impl CompletedFetch {
             timestamp_type: TimestampType::default(),
             batch_end: position.offset,
             aborted: aborted.into(),
-            aborted_producers: BTreeSet::new(),
+            aborted_producers: SortedSet::new(),
             config,
         }
     }

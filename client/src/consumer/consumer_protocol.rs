@@ -8,13 +8,13 @@ use super::membership::Generation;
 use crate::PartitionName;
 use crate::wire::indexes_by_topic;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use collections::SortedSet;
 use protocol::ids::PartitionIndex;
 use protocol::messages::consumer_protocol_assignment::TopicPartition as AssignedTopic;
 use protocol::messages::consumer_protocol_subscription::TopicPartition as OwnedTopic;
 use protocol::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, Decodable, Encodable, StrBytes, TopicName,
 };
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The highest known version of both messages. Later versions only add fields, so they are decoded as this one.
@@ -27,11 +27,11 @@ pub const PROTOCOL_TYPE: &str = "consumer";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscription {
     /// The subscribed topics.
-    pub topics: BTreeSet<Arc<str>>,
+    pub topics: SortedSet<Arc<str>>,
     /// Assignor-specific data.
     pub user_data: Option<Bytes>,
     /// The partitions that the member still owns (version 1 and later).
-    pub owned: BTreeSet<PartitionName>,
+    pub owned: SortedSet<PartitionName>,
     /// The generation in which those partitions were assigned, if any (version 2 and later).
     pub generation: Option<Generation>,
     /// The member's rack (version 3 and later).
@@ -82,7 +82,7 @@ pub fn decode_subscription(bytes: &Bytes) -> Result<Subscription, ConsumerProtoc
 }
 
 /// Serializes an assignment, like `ConsumerProtocol.serializeAssignment`.
-pub fn encode_assignment(partitions: &BTreeSet<PartitionName>) -> Bytes {
+pub fn encode_assignment(partitions: &SortedSet<PartitionName>) -> Bytes {
     let topics = indexes_by_topic(partitions, |name, indexes| {
         AssignedTopic::default().with_topic(name).with_partitions(indexes)
     });
@@ -95,9 +95,9 @@ pub fn encode_assignment(partitions: &BTreeSet<PartitionName>) -> Bytes {
 /// # Errors
 /// [`ConsumerProtocolError`] if the bytes are malformed. They come from the group leader, and the coordinator does not
 /// validate them.
-pub fn decode_assignment(bytes: &Bytes) -> Result<BTreeSet<PartitionName>, ConsumerProtocolError> {
+pub fn decode_assignment(bytes: &Bytes) -> Result<SortedSet<PartitionName>, ConsumerProtocolError> {
     if bytes.is_empty() {
-        return Ok(BTreeSet::new());
+        return Ok(SortedSet::new());
     }
     let message: ConsumerProtocolAssignment = decode_versioned(bytes)?;
     let topics = message.assigned_partitions.iter();
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn owned(partitions: &[(&str, i32)]) -> BTreeSet<PartitionName> {
+    fn owned(partitions: &[(&str, i32)]) -> SortedSet<PartitionName> {
         partitions.iter().map(|(topic, index)| PartitionName::new(topic, PartitionIndex(*index))).collect()
     }
 
@@ -172,7 +172,7 @@ mod tests {
     fn subscription_decodes_at_version_zero() {
         let bytes = Bytes::from_static(&[0, 0, 0, 0, 0, 1, 0, 1, b'a', 0, 0, 0, 1, 9]);
         let read = decode_subscription(&bytes).expect("the subscription is valid");
-        assert_eq!(read.topics, BTreeSet::from([Arc::from("a")]));
+        assert_eq!(read.topics, SortedSet::from([Arc::from("a")]));
         assert_eq!((read.user_data.as_deref(), read.generation, read.rack), (Some(&[9][..]), None, None));
     }
 
@@ -191,7 +191,7 @@ mod tests {
         let expected = [&[0, 3, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2][..], &[255, 255, 255, 255]];
         assert_eq!(bytes, expected.concat());
         assert_eq!(decode_assignment(&bytes), Ok(partitions));
-        assert_eq!(decode_assignment(&Bytes::new()), Ok(BTreeSet::new()));
+        assert_eq!(decode_assignment(&Bytes::new()), Ok(SortedSet::new()));
     }
 
     proptest! {

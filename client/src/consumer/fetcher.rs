@@ -13,13 +13,13 @@ use crate::PartitionName;
 use crate::cluster::{BrokerAddress, ConnectionPurpose, Leader};
 use crate::wire::{millis, millis_on_wire};
 use bytes::Bytes;
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicId, WallMillis};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::{NodeEndpoint, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse, StrBytes, WireBrokerId, topic_name};
 use runtime::{sometimes, task, time};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ pub(super) fn send_requests(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     if plan.needs_metadata {
         shared.cluster.request_refresh();
     }
-    let mut by_broker: BTreeMap<BrokerId, BrokerRequests> = BTreeMap::new();
+    let mut by_broker: SortedMap<BrokerId, BrokerRequests> = SortedMap::new();
     for request in plan.requests {
         let requests = by_broker.entry(request.replica.follower().unwrap_or(request.leader.broker)).or_default();
         match request.kind {
@@ -128,7 +128,7 @@ fn apply_results<T>(
 ) {
     let mut results = results.unwrap_or_else(|error| {
         tracing::debug!(%broker, %error, "offset lookup failed");
-        BTreeMap::new()
+        SortedMap::new()
     });
     let mut is_stale = false;
     {
@@ -168,7 +168,7 @@ async fn fetch_records(shared: Arc<Shared>, broker: BrokerId, requests: Vec<(Par
         }
         let mut results = result.map(|(results, _)| results).unwrap_or_else(|error| {
             tracing::debug!(%broker, %error, "fetch request failed");
-            BTreeMap::new()
+            SortedMap::new()
         });
         for (request, position) in requests {
             let data = results.remove(&request.tp);
@@ -236,10 +236,10 @@ async fn fetch(
     shared: &Shared,
     broker: BrokerId,
     requests: &[(PartitionRequest, FetchPosition)],
-) -> Result<(BTreeMap<PartitionName, (TopicId, PartitionData)>, Option<time::Instant>), ClientError> {
+) -> Result<(SortedMap<PartitionName, (TopicId, PartitionData)>, Option<time::Instant>), ClientError> {
     let options = &shared.options;
-    let mut topics: BTreeMap<Arc<str>, FetchTopic> = BTreeMap::new();
-    let mut names: BTreeMap<TopicId, Arc<str>> = BTreeMap::new();
+    let mut topics: SortedMap<Arc<str>, FetchTopic> = SortedMap::new();
+    let mut names: SortedMap<TopicId, Arc<str>> = SortedMap::new();
     for (entry, position) in requests {
         let name = &entry.tp.topic;
         let topic = topics.entry(name.clone()).or_insert_with(|| {
@@ -287,15 +287,15 @@ async fn fetch(
 fn by_partition(
     shared: &Shared,
     response: FetchResponse,
-    names: &BTreeMap<TopicId, Arc<str>>,
-) -> BTreeMap<PartitionName, (TopicId, PartitionData)> {
+    names: &SortedMap<TopicId, Arc<str>>,
+) -> SortedMap<PartitionName, (TopicId, PartitionData)> {
     let address = |endpoint: &NodeEndpoint| {
         let rack = endpoint.rack.as_ref().map(ToString::to_string);
         let port = u16::try_from(endpoint.port).ok()?;
         Some((BrokerId::from(endpoint.node_id), BrokerAddress { host: endpoint.host.to_string(), port, rack }))
     };
-    let addresses: BTreeMap<BrokerId, BrokerAddress> = response.node_endpoints.iter().filter_map(address).collect();
-    let mut results = BTreeMap::new();
+    let addresses: SortedMap<BrokerId, BrokerAddress> = response.node_endpoints.iter().filter_map(address).collect();
+    let mut results = SortedMap::new();
     for topic in response.responses {
         let by_id = || names.get(&TopicId(topic.topic_id)).cloned();
         let name = if topic.topic.is_empty() { by_id() } else { Some(Arc::from(topic.topic.as_str())) };

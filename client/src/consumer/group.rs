@@ -18,11 +18,11 @@ use super::membership::{
 use super::{Consumer, ConsumerError, Shared, State, now};
 use crate::PartitionName;
 use crate::retry::Backoff;
+use collections::SortedSet;
 use offset_commit::CommitTracker;
 use protocol::ids::MonotonicMillis;
 use regex::Regex;
 use runtime::{rand, task};
-use std::collections::BTreeSet;
 use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub trait RebalanceListener: Send + Sync {
     fn on_partitions_assigned<'a>(
         &'a self,
         consumer: &'a Consumer,
-        partitions: &'a BTreeSet<PartitionName>,
+        partitions: &'a SortedSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         let _ = (consumer, partitions);
         Box::pin(ready(()))
@@ -50,7 +50,7 @@ pub trait RebalanceListener: Send + Sync {
     fn on_partitions_revoked<'a>(
         &'a self,
         consumer: &'a Consumer,
-        partitions: &'a BTreeSet<PartitionName>,
+        partitions: &'a SortedSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         let _ = (consumer, partitions);
         Box::pin(ready(()))
@@ -61,7 +61,7 @@ pub trait RebalanceListener: Send + Sync {
     fn on_partitions_lost<'a>(
         &'a self,
         consumer: &'a Consumer,
-        partitions: &'a BTreeSet<PartitionName>,
+        partitions: &'a SortedSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         self.on_partitions_revoked(consumer, partitions)
     }
@@ -70,7 +70,7 @@ pub trait RebalanceListener: Send + Sync {
 /// The subscription as the application specified it.
 #[derive(Clone)]
 enum UserSubscription {
-    Topics(BTreeSet<Arc<str>>),
+    Topics(SortedSet<Arc<str>>),
     /// A regular expression that the client evaluates.
     Pattern(Regex),
     /// A regular expression that the coordinator evaluates.
@@ -152,7 +152,7 @@ impl Consumer {
     /// # Panics
     /// If partitions are assigned manually.
     pub fn subscribe<'a>(&self, topics: impl IntoIterator<Item = &'a str>) -> Result<(), ConsumerError> {
-        let topics: BTreeSet<Arc<str>> = topics.into_iter().map(Arc::from).collect();
+        let topics: SortedSet<Arc<str>> = topics.into_iter().map(Arc::from).collect();
         for topic in &topics {
             self.shared.cluster.track(topic);
         }
@@ -298,7 +298,7 @@ impl Consumer {
         Ok(offset_commit::maybe_auto_commit(shared))
     }
 
-    async fn revoke_partitions(&self, partitions: &BTreeSet<PartitionName>, is_lost: bool) {
+    async fn revoke_partitions(&self, partitions: &SortedSet<PartitionName>, is_lost: bool) {
         let shared = &self.shared;
         if !is_lost {
             shared.commit_before_revocation(None, shared.options.request_timeout).await;
@@ -314,9 +314,9 @@ impl Consumer {
     async fn apply_assignment(
         &self,
         incarnation: Incarnation,
-        assigned: &BTreeSet<PartitionName>,
-        added: &BTreeSet<PartitionName>,
-        revoked: &BTreeSet<PartitionName>,
+        assigned: &SortedSet<PartitionName>,
+        added: &SortedSet<PartitionName>,
+        revoked: &SortedSet<PartitionName>,
     ) {
         let shared = &self.shared;
         if !revoked.is_empty() {
@@ -334,7 +334,7 @@ impl Consumer {
         shared.state.lock().group().membership.on_assigned(incarnation, assigned);
     }
 
-    async fn notify_revoked_or_lost(&self, partitions: &BTreeSet<PartitionName>, is_lost: bool) {
+    async fn notify_revoked_or_lost(&self, partitions: &SortedSet<PartitionName>, is_lost: bool) {
         let listener = self.shared.state.lock().group().listener.clone();
         match listener {
             Some(listener) if !partitions.is_empty() && is_lost => listener.on_partitions_lost(self, partitions).await,
@@ -385,11 +385,11 @@ impl Consumer {
 
 impl Shared {
     /// Returns the subscribed topics according to the cached metadata. Empty for a server-side pattern.
-    fn subscribed_topics(&self, subscription: &UserSubscription) -> BTreeSet<Arc<str>> {
+    fn subscribed_topics(&self, subscription: &UserSubscription) -> SortedSet<Arc<str>> {
         let excludes_internal = self.options.group.as_ref().is_none_or(|group| group.exclude_internal_topics);
         match subscription {
             UserSubscription::Topics(topics) => topics.clone(),
-            UserSubscription::RemotePattern(_) => BTreeSet::new(),
+            UserSubscription::RemotePattern(_) => SortedSet::new(),
             UserSubscription::Pattern(pattern) => self
                 .cluster
                 .topics_where(|name, topic| pattern.is_match(name) && !(excludes_internal && topic.is_internal)),

@@ -16,6 +16,7 @@ use crate::PartitionName;
 use crate::retry::Backoff;
 use crate::wire::{millis, millis_on_wire, text};
 use classic::ClassicMembership;
+use collections::{SortedMap, SortedSet};
 use consumer_group::ConsumerProtocolMembership;
 use options::{GroupOptions, GroupProtocol};
 use protocol::error_code::ErrorCode;
@@ -25,7 +26,6 @@ use protocol::messages::{
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse,
 };
 use session::MemberSession;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -149,7 +149,7 @@ pub struct Incarnation(pub(super) u64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicSubscription {
     /// An explicit set of topics.
-    Topics(BTreeSet<Arc<str>>),
+    Topics(SortedSet<Arc<str>>),
     /// A regular expression that the coordinator evaluates (`SubscriptionPattern`).
     Pattern(Arc<str>),
 }
@@ -158,11 +158,11 @@ pub enum TopicSubscription {
 #[derive(Clone, Debug, Default)]
 pub struct SubscriptionMetadata {
     /// The subscribed topics. Empty for a server-side pattern.
-    pub topics: BTreeSet<Arc<str>>,
+    pub topics: SortedSet<Arc<str>>,
     /// The partition count of each topic in [`Membership::watched_topics`]. Topics that do not exist are omitted.
     pub counts: PartitionCounts,
     /// The name of each topic id in [`Membership::unresolved_topics`]. Unknown ids are omitted.
-    pub names: BTreeMap<TopicId, Arc<str>>,
+    pub names: SortedMap<TopicId, Arc<str>>,
 }
 
 /// The next action for the I/O layer to perform.
@@ -175,7 +175,7 @@ pub enum MembershipAction {
     /// Send JoinGroup. The response may take as long as the rebalance.
     JoinGroup(Incarnation, Box<JoinGroupRequest>),
     /// Look up the partition counts of these topics, which this member needs as the group leader.
-    CountPartitions(Incarnation, BTreeSet<Arc<str>>),
+    CountPartitions(Incarnation, SortedSet<Arc<str>>),
     /// Send SyncGroup. The response arrives once the group leader has sent the assignment.
     SyncGroup(Incarnation, Box<SyncGroupRequest>),
     /// Send a heartbeat of the classic protocol.
@@ -217,7 +217,7 @@ pub enum RebalanceCallback {
     /// Commit offsets, call the rebalance listener and stop fetching these partitions. The member rejoins afterwards.
     Revoke {
         /// The partitions to revoke. May be empty.
-        partitions: BTreeSet<PartitionName>,
+        partitions: SortedSet<PartitionName>,
         /// Whether the partitions are lost: other members may own them, so their offsets cannot be committed.
         is_lost: bool,
     },
@@ -226,11 +226,11 @@ pub enum RebalanceCallback {
         /// The incarnation that received the assignment. In a later incarnation the partitions are lost.
         incarnation: Incarnation,
         /// The complete new assignment.
-        assigned: BTreeSet<PartitionName>,
+        assigned: SortedSet<PartitionName>,
         /// The newly assigned partitions.
-        added: BTreeSet<PartitionName>,
+        added: SortedSet<PartitionName>,
         /// The partitions that are no longer assigned. Their offsets are committed and the listener is called first.
-        revoked: BTreeSet<PartitionName>,
+        revoked: SortedSet<PartitionName>,
     },
 }
 
@@ -243,7 +243,7 @@ pub trait Membership: fmt::Debug + Send {
     fn session_mut(&mut self) -> &mut MemberSession;
 
     /// Returns the partitions that the member owns.
-    fn owned(&self) -> &BTreeSet<PartitionName>;
+    fn owned(&self) -> &SortedSet<PartitionName>;
 
     /// Returns the member's current identity in the group.
     fn metadata(&self) -> ConsumerGroupMetadata;
@@ -273,10 +273,10 @@ pub trait Membership: fmt::Debug + Send {
     fn on_metadata_update(&mut self, metadata: &SubscriptionMetadata);
 
     /// Returns the topics whose partition counts the member tracks.
-    fn watched_topics(&self) -> BTreeSet<Arc<str>>;
+    fn watched_topics(&self) -> SortedSet<Arc<str>>;
 
     /// Returns the assigned topic ids whose names are not resolved yet.
-    fn unresolved_topics(&self) -> BTreeSet<TopicId>;
+    fn unresolved_topics(&self) -> SortedSet<TopicId>;
 
     /// Returns the membership error, if any. Fencing is reported on every poll. Other errors are reported once, and
     /// then the member retries.
@@ -289,10 +289,10 @@ pub trait Membership: fmt::Debug + Send {
     fn next_callback(&mut self) -> Option<RebalanceCallback>;
 
     /// Records that the poll loop has revoked these partitions.
-    fn on_revoked(&mut self, partitions: &BTreeSet<PartitionName>);
+    fn on_revoked(&mut self, partitions: &SortedSet<PartitionName>);
 
     /// Records that the poll loop has applied this assignment and revoked all other partitions.
-    fn on_assigned(&mut self, incarnation: Incarnation, assigned: &BTreeSet<PartitionName>);
+    fn on_assigned(&mut self, incarnation: Incarnation, assigned: &SortedSet<PartitionName>);
 
     /// Ends the membership. Returns the request to send to the coordinator, if any.
     fn leave(&mut self, reason: &'static str) -> Option<LeaveRequest>;

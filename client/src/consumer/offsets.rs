@@ -6,12 +6,12 @@ use crate::ClientError;
 use crate::PartitionName;
 use crate::cluster::{Cluster, ConnectionPurpose, Leader};
 use crate::wire::by_topic;
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest, WireBrokerId};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(super) struct ListedOffset {
 }
 
 /// The result or error code of each partition. Partitions that the response omits have no entry.
-pub(super) type PartitionResponses<T> = BTreeMap<PartitionName, Result<T, ErrorCode>>;
+pub(super) type PartitionResponses<T> = SortedMap<PartitionName, Result<T, ErrorCode>>;
 
 /// Looks up offsets by timestamp on one leader. A timestamp may be [`EARLIEST`] or [`LATEST`].
 pub(super) async fn list_offsets(
@@ -44,7 +44,7 @@ pub(super) async fn list_offsets(
     read_committed: bool,
     timeout: Duration,
 ) -> Result<PartitionResponses<ListedOffset>, ClientError> {
-    let Some((_, leader, _)) = partitions.first() else { return Ok(BTreeMap::new()) };
+    let Some((_, leader, _)) = partitions.first() else { return Ok(SortedMap::new()) };
     let entries = partitions.iter().map(|(tp, leader, timestamp)| {
         let entry = ListOffsetsPartition::default()
             .with_partition_index(tp.partition.0)
@@ -60,7 +60,7 @@ pub(super) async fn list_offsets(
         .with_topics(topics);
     let connection = cluster.connection(leader.broker, ConnectionPurpose::General, timeout).await?;
     let response = connection.call_or_close(&request, timeout).await?;
-    let mut results = BTreeMap::new();
+    let mut results = SortedMap::new();
     for topic in &response.topics {
         let name: Arc<str> = Arc::from(topic.name.as_str());
         for partition in &topic.partitions {
@@ -83,7 +83,7 @@ pub(super) async fn epoch_end_offsets(
     partitions: &[(PartitionName, Leader, LeaderEpoch)],
     timeout: Duration,
 ) -> Result<PartitionResponses<Option<(LeaderEpoch, Offset)>>, ClientError> {
-    let Some((_, leader, _)) = partitions.first() else { return Ok(BTreeMap::new()) };
+    let Some((_, leader, _)) = partitions.first() else { return Ok(SortedMap::new()) };
     let entries = partitions.iter().map(|(tp, leader, leader_epoch)| {
         let entry = OffsetForLeaderPartition::default()
             .with_partition(tp.partition.0)
@@ -96,7 +96,7 @@ pub(super) async fn epoch_end_offsets(
     let request = OffsetForLeaderEpochRequest::default().with_replica_id(CONSUMER_REPLICA_ID).with_topics(topics);
     let connection = cluster.connection(leader.broker, ConnectionPurpose::General, timeout).await?;
     let response = connection.call_or_close(&request, timeout).await?;
-    let mut results = BTreeMap::new();
+    let mut results = SortedMap::new();
     for topic in &response.topics {
         let name: Arc<str> = Arc::from(topic.topic.as_str());
         for partition in &topic.partitions {

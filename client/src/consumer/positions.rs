@@ -11,10 +11,10 @@ pub use read_replica::ReadReplica;
 
 use crate::PartitionName;
 use crate::cluster::Leader;
+use collections::{SortedMap, SortedSet};
 use partition_state::{PartitionState, State};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -108,10 +108,10 @@ pub struct PollPlan {
 #[derive(Debug)]
 pub struct SubscriptionState {
     reset: Option<OffsetResetStrategy>,
-    partitions: BTreeMap<PartitionName, PartitionState>,
+    partitions: SortedMap<PartitionName, PartitionState>,
     /// The id of the topic that the positions under each name belong to.
-    topic_ids: BTreeMap<Arc<str>, TopicId>,
-    fetching: BTreeSet<BrokerId>,
+    topic_ids: SortedMap<Arc<str>, TopicId>,
+    fetching: SortedSet<BrokerId>,
     last_token: u64,
     reloads: u64,
     failures: Vec<(PartitionName, PositionError)>,
@@ -122,9 +122,9 @@ impl SubscriptionState {
     pub fn new(reset: Option<OffsetResetStrategy>) -> Self {
         Self {
             reset,
-            partitions: BTreeMap::new(),
-            topic_ids: BTreeMap::new(),
-            fetching: BTreeSet::new(),
+            partitions: SortedMap::new(),
+            topic_ids: SortedMap::new(),
+            fetching: SortedSet::new(),
             last_token: 0,
             reloads: 0,
             failures: Vec::new(),
@@ -355,11 +355,11 @@ impl SubscriptionState {
     /// Returns the requests to send at `now`. `leader` looks up the leader of a partition.
     pub fn plan(&mut self, now: MonotonicMillis, mut leader: impl FnMut(&PartitionName) -> Option<Leader>) -> PollPlan {
         let mut plan = PollPlan { requests: Vec::new(), wake_at: None, needs_metadata: false };
-        let mut fetching_from = BTreeSet::new();
+        let mut fetching_from = SortedSet::new();
         // Do not fetch from a broker while records from it are buffered: a fetch for its other partitions could wait
         // for data and delay the next fetch of the buffered one (as `AbstractFetch` since KAFKA-17182).
         let busy = self.partitions.values().filter(|tracked| tracked.is_busy);
-        let buffered: BTreeSet<BrokerId> = busy.filter_map(|tracked| tracked.fetched_from).collect();
+        let buffered: SortedSet<BrokerId> = busy.filter_map(|tracked| tracked.fetched_from).collect();
         for (tp, tracked) in &mut self.partitions {
             if tracked.is_busy || matches!(tracked.state, State::Failed | State::Initializing) {
                 continue;

@@ -81,7 +81,7 @@ fn consumer_fetches_from_several_partitions_and_leaders() {
         }
         let consumer = Consumer::new(cluster.client(), ConsumerOptions::default());
         consumer.assign((0..4).map(orders));
-        let mut seen = BTreeMap::new();
+        let mut seen = SortedMap::new();
         while seen.values().sum::<usize>() < 20 {
             for record in consumer.poll(LONG).await.expect("records") {
                 *seen.entry(record.partition).or_default() += 1;
@@ -208,12 +208,12 @@ fn consumer_lists_beginning_end_and_timestamp_offsets() {
         let consumer = consumer(&cluster, ConsumerOptions::default());
         let both = [orders(0), orders(1)];
         let offsets = |first: i64, second: i64| Ok([Offset(first), Offset(second)]);
-        let listed = |listed: Result<BTreeMap<_, Offset>, _>| {
+        let listed = |listed: Result<SortedMap<_, Offset>, _>| {
             listed.map(|listed| both.clone().map(|partition| listed[&partition]))
         };
         assert_eq!(listed(consumer.beginning_offsets(&both, LONG).await), offsets(5, 0));
         assert_eq!(listed(consumer.end_offsets(&both, LONG).await), offsets(10, 0));
-        let timestamps = BTreeMap::from([(orders(0), WallMillis(7)), (orders(1), WallMillis(7))]);
+        let timestamps = SortedMap::from([(orders(0), WallMillis(7)), (orders(1), WallMillis(7))]);
         let found = consumer.offsets_for_times(timestamps, LONG).await.expect("the broker responds");
         assert_eq!(found[&orders(0)].map(|found| found.offset), Some(Offset(7)));
         assert_eq!(found[&orders(1)], None);

@@ -2,11 +2,11 @@
 //! the single test topic.
 
 use super::{FakeCluster, TOPIC};
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::TopicId;
 use protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use std::collections::{BTreeMap, BTreeSet};
 
 const HEARTBEAT_INTERVAL_MS: i32 = 100;
 
@@ -20,16 +20,16 @@ struct Member {
     has_left: bool,
     is_subscribed: bool,
     /// The partitions that the member reports as owned.
-    owned: BTreeSet<i32>,
+    owned: SortedSet<i32>,
     /// The partitions that the coordinator has assigned to the member.
-    assigned: BTreeSet<i32>,
+    assigned: SortedSet<i32>,
 }
 
 /// The consumer protocol members of the fake group.
 #[derive(Debug, Default)]
 pub(super) struct FakeConsumerGroup {
     group_epoch: i32,
-    members: BTreeMap<String, Member>,
+    members: SortedMap<String, Member>,
     /// The server-side assignor that a member requested last.
     assignor: Option<String>,
 }
@@ -72,16 +72,16 @@ impl FakeConsumerGroup {
                 Member::default()
             }
         };
-        let owned = BTreeSet::new();
+        let owned = SortedSet::new();
         self.members.insert(id.to_owned(), Member { instance_id, has_left: false, owned, ..before });
         Ok(())
     }
 
     /// Computes a member's target assignment, round-robin over the subscribed members.
-    fn target(&self, id: &str, partitions: i32) -> BTreeSet<i32> {
+    fn target(&self, id: &str, partitions: i32) -> SortedSet<i32> {
         let subscribed = self.members.iter().filter(|(_, member)| member.is_subscribed);
         // Sort by instance id first, so that a static member's replacement inherits its partitions.
-        let subscribed: BTreeSet<_> = subscribed.map(|(id, member)| (&member.instance_id, id.as_str())).collect();
+        let subscribed: SortedSet<_> = subscribed.map(|(id, member)| (&member.instance_id, id.as_str())).collect();
         let next = subscribed.iter().cycle().take(partitions as usize);
         (0..partitions).zip(next).filter(|(_, (_, next))| *next == id).map(|(index, _)| index).collect()
     }
@@ -90,7 +90,7 @@ impl FakeConsumerGroup {
     fn reconcile(&mut self, id: &str, partitions: i32) {
         let target = self.target(id, partitions);
         let others = self.members.iter().filter(|(other, _)| *other != id);
-        let held: BTreeSet<i32> = others.flat_map(|(_, other)| other.owned.union(&other.assigned)).copied().collect();
+        let held: SortedSet<i32> = others.flat_map(|(_, other)| other.owned.union(&other.assigned)).copied().collect();
         let member = self.members.get_mut(id).expect("the member was just admitted");
         member.assigned.retain(|partition| target.contains(partition));
         if member.owned.is_subset(&member.assigned) {

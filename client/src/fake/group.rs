@@ -4,6 +4,7 @@
 use super::consumer_group::{self, FakeConsumerGroup};
 use super::{FakeCluster, RequestFault};
 use bytes::{Bytes, BytesMut};
+use collections::{SortedMap, SortedSet};
 use protocol::api;
 use protocol::error_code::ErrorCode;
 use protocol::frame::RequestHead;
@@ -20,7 +21,6 @@ use protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse, StrBytes, SyncGroupRequest, SyncGroupResponse, topic_name,
 };
 use runtime::time;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The rebalance timeout in milliseconds, after which members that have not rejoined are removed.
@@ -51,13 +51,13 @@ pub(crate) struct FakeGroup {
     generation: i32,
     protocol: StrBytes,
     /// The member ids that the coordinator has issued (KIP-394).
-    issued_ids: BTreeSet<String>,
-    members: BTreeMap<String, FakeMember>,
+    issued_ids: SortedSet<String>,
+    members: SortedMap<String, FakeMember>,
     /// The members that use the consumer protocol (KIP-848).
     pub(super) consumer_members: FakeConsumerGroup,
     joining_since: u64,
     /// The committed offset, leader epoch and metadata of each partition.
-    pub(crate) committed: BTreeMap<(String, i32), (i64, i32, String)>,
+    pub(crate) committed: SortedMap<(String, i32), (i64, i32, String)>,
 }
 
 impl FakeGroup {
@@ -67,11 +67,11 @@ impl FakeGroup {
             phase: Phase::Joining,
             generation: 0,
             protocol: StrBytes::default(),
-            issued_ids: BTreeSet::new(),
-            members: BTreeMap::new(),
+            issued_ids: SortedSet::new(),
+            members: SortedMap::new(),
             consumer_members: FakeConsumerGroup::default(),
             joining_since: 0,
-            committed: BTreeMap::new(),
+            committed: SortedMap::new(),
         }
     }
 
@@ -81,7 +81,7 @@ impl FakeGroup {
     }
 
     /// Returns the encoded assignment of each classic member, by member id.
-    pub(crate) fn assignments(&self) -> BTreeMap<String, Bytes> {
+    pub(crate) fn assignments(&self) -> SortedMap<String, Bytes> {
         self.members.iter().map(|(id, member)| (id.clone(), member.assignment.clone())).collect()
     }
 
@@ -332,7 +332,7 @@ fn committed(cluster: &FakeCluster, request: &OffsetFetchRequest, rejection: Opt
                 topics.iter().map(|topic| (topic.name.to_string(), topic.partition_indexes.clone())).collect()
             }
             None => cluster.group(|group| {
-                let mut all: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+                let mut all: SortedMap<String, Vec<i32>> = SortedMap::new();
                 group.committed.keys().for_each(|(topic, index)| all.entry(topic.clone()).or_default().push(*index));
                 all
             }),

@@ -1,12 +1,12 @@
 //! Pure. One partition of the fake cluster: its leader, its log, and its producer state for duplicate detection.
 
 use bytes::{Bytes, BytesMut};
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, ProducerId, WallMillis};
 use protocol::messages::fetch_response::AbortedTransaction;
 use protocol::record_batch::{BatchHeader, EndTransactionMarker, batches, patch, records};
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
-use std::collections::BTreeMap;
 
 /// The number of batches that are retained per producer for duplicate detection.
 const BATCHES_TO_RETAIN: usize = 5;
@@ -23,10 +23,10 @@ pub(crate) struct FakePartition {
     start: Offset,
     end: Offset,
     /// The start offset of each leader epoch.
-    epochs: BTreeMap<LeaderEpoch, Offset>,
-    producers: BTreeMap<ProducerId, (i16, Vec<BatchMetadata>)>,
+    epochs: SortedMap<LeaderEpoch, Offset>,
+    producers: SortedMap<ProducerId, (i16, Vec<BatchMetadata>)>,
     /// The first offset of each open transaction.
-    open: BTreeMap<ProducerId, Offset>,
+    open: SortedMap<ProducerId, Offset>,
     /// The producer id, first offset and marker offset of each aborted transaction.
     aborted: Vec<(ProducerId, Offset, Offset)>,
 }
@@ -40,9 +40,9 @@ impl FakePartition {
             log: Vec::new(),
             start: Offset(0),
             end: Offset(0),
-            epochs: BTreeMap::from([(leader_epoch, Offset(0))]),
-            producers: BTreeMap::new(),
-            open: BTreeMap::new(),
+            epochs: SortedMap::from([(leader_epoch, Offset(0))]),
+            producers: SortedMap::new(),
+            open: SortedMap::new(),
             aborted: Vec::new(),
         }
     }

@@ -4,6 +4,7 @@
 use super::handlers::{body, encode};
 use super::{FakeCluster, RequestFault, State};
 use bytes::BytesMut;
+use collections::{SortedMap, SortedSet};
 use protocol::api;
 use protocol::error_code::ErrorCode;
 use protocol::frame::RequestHead;
@@ -19,7 +20,6 @@ use protocol::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, WireProducerId,
 };
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of the single transactional id. The id in requests is ignored.
 #[derive(Debug)]
@@ -34,9 +34,9 @@ pub(crate) struct FakeTransactions {
     previous: Option<ProducerIdAndEpoch>,
     is_open: bool,
     outcome: Option<TransactionResult>,
-    partitions: BTreeSet<PartitionIndex>,
+    partitions: SortedSet<PartitionIndex>,
     has_group: bool,
-    pub(super) pending_offsets: BTreeMap<(String, i32), (i64, i32, String)>,
+    pub(super) pending_offsets: SortedMap<(String, i32), (i64, i32, String)>,
 }
 
 impl FakeTransactions {
@@ -48,9 +48,9 @@ impl FakeTransactions {
             previous: None,
             is_open: false,
             outcome: None,
-            partitions: BTreeSet::new(),
+            partitions: SortedSet::new(),
             has_group: false,
-            pending_offsets: BTreeMap::new(),
+            pending_offsets: SortedMap::new(),
         }
     }
 

@@ -14,13 +14,13 @@ use super::sequence::{ProducerIdState, SequenceReset};
 use crate::ClientError;
 use crate::PartitionName;
 use crate::cluster::Leader;
+use collections::{SortedMap, SortedSet};
 use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, MonotonicMillis, Offset, TopicId, WallMillis};
 use protocol::record_batch::BatchBuilder;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionVersion};
 use queue::{BlockedBy, Queue, Slot, Verdict};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The part of the producer configuration that the accumulator uses.
 #[derive(Clone, Debug)]
@@ -95,13 +95,13 @@ pub struct SendPlan<T> {
 #[derive(Debug)]
 pub struct RecordAccumulator<T> {
     config: AccumulatorConfig,
-    queues: BTreeMap<PartitionName, Queue<T>>,
+    queues: SortedMap<PartitionName, Queue<T>>,
     /// The partitions that have a batch.
-    active: BTreeSet<PartitionName>,
+    active: SortedSet<PartitionName>,
     id_state: ProducerIdState,
-    requests_in_flight: BTreeMap<BrokerId, usize>,
+    requests_in_flight: SortedMap<BrokerId, usize>,
     batch_next: u64,
-    unfinished: BTreeSet<u64>,
+    unfinished: SortedSet<u64>,
     flushing: usize,
 }
 
@@ -111,12 +111,12 @@ impl<T> RecordAccumulator<T> {
         assert!(config.in_flight_max > 0, "in_flight_max must be positive");
         Self {
             config,
-            queues: BTreeMap::new(),
-            active: BTreeSet::new(),
+            queues: SortedMap::new(),
+            active: SortedSet::new(),
             id_state: ProducerIdState::default(),
-            requests_in_flight: BTreeMap::new(),
+            requests_in_flight: SortedMap::new(),
             batch_next: 0,
-            unfinished: BTreeSet::new(),
+            unfinished: SortedSet::new(),
             flushing: 0,
         }
     }
@@ -164,7 +164,7 @@ impl<T> RecordAccumulator<T> {
         }
         // Each round takes one batch per partition, so that a partition with a backlog does not starve the others.
         loop {
-            let mut round: BTreeMap<BrokerId, ReadyRequest<T>> = BTreeMap::new();
+            let mut round: SortedMap<BrokerId, ReadyRequest<T>> = SortedMap::new();
             plan.wake_at = None;
             for partition in self.active.clone() {
                 self.plan_partition(&partition, now, &mut route, &mut round, &mut plan);
@@ -184,7 +184,7 @@ impl<T> RecordAccumulator<T> {
         partition: &PartitionName,
         now: MonotonicMillis,
         route: &mut impl FnMut(&PartitionName) -> LeaderRoute,
-        round: &mut BTreeMap<BrokerId, ReadyRequest<T>>,
+        round: &mut SortedMap<BrokerId, ReadyRequest<T>>,
         plan: &mut SendPlan<T>,
     ) {
         let Some(queue) = self.queues.get_mut(partition).filter(|queue| queue.first_waiting().is_some()) else {

@@ -8,9 +8,9 @@ use super::outcome::ProduceErrorKind;
 use super::sequence::SequenceStamp;
 use crate::PartitionName;
 use bytes::{Bytes, BytesMut};
+use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, MonotonicMillis, TopicId, WallMillis};
 use protocol::record_batch::{BatchBuilder, BatchHeader, RecordHeader, crc32c};
-use std::collections::BTreeSet;
 
 /// The byte position in a batch at which the CRC coverage starts.
 const CHECKSUMMED_FROM: usize = 21;
@@ -68,7 +68,7 @@ pub struct ProducerBatch<T> {
     /// The topic id that the last attempt addressed; zero when it addressed the topic by name.
     pub(super) addressed: TopicId,
     /// The topic ids addressed by the attempts that may have appended the batch.
-    pub(super) unresolved: BTreeSet<TopicId>,
+    pub(super) unresolved: SortedSet<TopicId>,
     /// Whether an earlier batch of the partition was in flight when this batch was last sent.
     pub(super) sent_behind: bool,
     /// The earliest time for a retry, unless a newer leader is known.
@@ -93,7 +93,7 @@ impl<T> ProducerBatch<T> {
             stamp: None,
             attempts: 0,
             addressed: TopicId::ZERO,
-            unresolved: BTreeSet::new(),
+            unresolved: SortedSet::new(),
             sent_behind: false,
             retry_at: now,
             leader_epoch: LeaderEpoch::UNKNOWN,

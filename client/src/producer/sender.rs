@@ -12,6 +12,7 @@ use crate::PartitionName;
 use crate::cluster::{BrokerAddress, ConnectionPurpose, Leader};
 use crate::connection::{Connection, PendingResponse, PendingWrite};
 use crate::wire::text;
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionIndex, TopicId, WallMillis};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -21,7 +22,6 @@ use protocol::messages::{
 };
 use protocol::transaction::ProducerIdAndEpoch;
 use runtime::{rand, task, time};
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 /// Sends all batches that are ready. Returns the time at which to plan again.
 fn plan_and_send(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     // Each connection, and whether its Produce requests address topics by id.
-    let mut connections: BTreeMap<BrokerId, Option<(Connection, bool)>> = BTreeMap::new();
+    let mut connections: SortedMap<BrokerId, Option<(Connection, bool)>> = SortedMap::new();
     let (mut has_leaderless, rejection) = (false, shared.cluster.configuration_error());
     let mut unthrottled_at = Vec::new();
     let (plan, version_max) = {
@@ -173,7 +173,7 @@ fn submit(
     request: &mut ReadyRequest<Waiter>,
 ) -> Result<SubmittedRequest, ClientError> {
     let highest = connection.version_of::<ProduceRequest>()?.min(version_max);
-    let mut topics: BTreeMap<(Arc<str>, TopicId), TopicProduceData> = BTreeMap::new();
+    let mut topics: SortedMap<(Arc<str>, TopicId), TopicProduceData> = SortedMap::new();
     let has_ids = request.batches.iter().all(|batch| batch.addressed != TopicId::ZERO);
     for batch in &mut request.batches {
         if !has_ids {
@@ -264,16 +264,16 @@ fn handle_response(shared: &Shared, request: ReadyRequest<Waiter>, result: Resul
             return;
         }
     };
-    let addresses: BTreeMap<BrokerId, BrokerAddress> = (response.node_endpoints.iter())
+    let addresses: SortedMap<BrokerId, BrokerAddress> = (response.node_endpoints.iter())
         .filter_map(|endpoint| {
             let rack = endpoint.rack.as_ref().map(ToString::to_string);
             let port = u16::try_from(endpoint.port).ok()?;
             Some((endpoint.node_id.into(), BrokerAddress { host: endpoint.host.to_string(), port, rack }))
         })
         .collect();
-    let mut by_partition: BTreeMap<PartitionName, &PartitionProduceResponse> = BTreeMap::new();
+    let mut by_partition: SortedMap<PartitionName, &PartitionProduceResponse> = SortedMap::new();
     // The names come from the request: the metadata may have replaced a topic id while the request was in flight.
-    let names: BTreeMap<TopicId, Arc<str>> =
+    let names: SortedMap<TopicId, Arc<str>> =
         request.batches.iter().map(|batch| (batch.topic_id, batch.partition().topic.clone())).collect();
     for topic in &response.responses {
         let by_id = || names.get(&TopicId(topic.topic_id)).cloned();

@@ -199,7 +199,7 @@ fn producer_hashes_keys_and_uses_sticky_partition_without_key() {
             let metadata = producer.send(TOPIC, None, record).await.expect("acknowledged");
             assert_eq!(metadata.partition, partitioner::for_key(key.as_bytes(), 4));
         }
-        let mut partitions = std::collections::BTreeSet::new();
+        let mut partitions = collections::SortedSet::new();
         for number in 0..20 {
             partitions.insert(producer.send(TOPIC, None, numbered(number)).await.expect("acknowledged").partition);
         }

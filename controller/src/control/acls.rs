@@ -1,6 +1,7 @@
 //! Pure. Creates and deletes ACLs (`AclControlManager`).
 
 use super::{configs::ApiError, draft::MetadataDraft, features::check_security_request};
+use collections::SortedSet;
 use metadata::record::Record;
 use protocol::{
     acl::{AclBinding, AclFilter},
@@ -13,7 +14,6 @@ use protocol::{
     },
 };
 use requests::authorizer::Authorizer;
-use std::collections::BTreeSet;
 
 /// The most comparisons of an ACL with a filter in one request, which bounds how long it occupies the controller.
 const COMPARISONS_MAX: usize = 20_000_000;
@@ -66,7 +66,7 @@ pub(super) fn delete(
     request: &DeleteAclsRequest,
 ) -> Result<DeleteAclsResponse, ApiError> {
     check_request(draft, request.filters.len(), super::slices::size(request, 3))?;
-    let (before, mut deleted, mut results) = (draft.image().security.clone(), BTreeSet::new(), Vec::new());
+    let (before, mut deleted, mut results) = (draft.image().security.clone(), SortedSet::new(), Vec::new());
     let (mut comparisons, mut matches, mut repeated_bytes) = (0, 0, 0);
     for filter in &request.filters {
         let codes = [filter.resource_type_filter, filter.pattern_type_filter, filter.operation, filter.permission_type];

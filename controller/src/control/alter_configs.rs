@@ -8,6 +8,7 @@
 use super::configs::ApiError;
 use super::draft::MetadataDraft;
 use super::partitions;
+use collections::{SortedMap, SortedSet};
 use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::keys::{self, ConfigScope, ConfigType};
 use metadata::config::values::parse_list;
@@ -23,7 +24,6 @@ use protocol::messages::{
     incremental_alter_configs_response,
 };
 use protocol::topic_name;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The resource types of the wire protocol (`ConfigResource.Type`).
 const TOPIC: i8 = 2;
@@ -141,7 +141,7 @@ fn alter_all<T>(
     requested: &[ResourceChanges<'_>],
     response: impl Fn(&ResourceChanges<'_>, ErrorCode, Option<StrBytes>) -> T,
 ) -> Vec<T> {
-    let mut occurrences: BTreeMap<_, usize> = BTreeMap::new();
+    let mut occurrences: SortedMap<_, usize> = SortedMap::new();
     for requested in requested {
         *occurrences.entry(resource_key(requested)).or_default() += 1;
     }
@@ -176,13 +176,13 @@ fn alter_one(
 ) -> Result<(), ApiError> {
     let changes = validate_ops(requested)?;
     let resource = read_resource(requested)?;
-    let before: BTreeMap<String, String> = draft
+    let before: SortedMap<String, String> = draft
         .image()
         .configs
         .for_resource(&resource)
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
-    let mut after = if requested.replaces { BTreeMap::new() } else { before.clone() };
+    let mut after = if requested.replaces { SortedMap::new() } else { before.clone() };
     for (name, op) in changes {
         match apply_op(&resource, name, op, after.get(name).map(String::as_str))? {
             Some(value) => after.insert(name.to_owned(), value),
@@ -226,7 +226,7 @@ fn alter_one(
 
 /// Returns the approximate size of the config records that [`record`] writes. Each record repeats the resource name.
 #[instrumentation::mutate]
-fn record_bytes(resource_name: &str, before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> usize {
+fn record_bytes(resource_name: &str, before: &SortedMap<String, String>, after: &SortedMap<String, String>) -> usize {
     let set = after.iter().filter(|(name, value)| before.get(*name) != Some(*value));
     let deleted = before.keys().filter(|name| !after.contains_key(*name));
     let sizes = set.map(|(name, value)| name.len() + value.len()).chain(deleted.map(String::len));
@@ -238,7 +238,7 @@ fn record_bytes(resource_name: &str, before: &BTreeMap<String, String>, after: &
 #[instrumentation::mutate]
 fn validate_ops<'a>(requested: &'a ResourceChanges<'a>) -> Result<Vec<(&'a str, &'a ConfigOp<'a>)>, ApiError> {
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
-    let names: BTreeSet<&str> = requested.changes.iter().map(|(name, _)| *name).collect();
+    let names: SortedSet<&str> = requested.changes.iter().map(|(name, _)| *name).collect();
     if names.len() < requested.changes.len() {
         return invalid("Error due to duplicate config keys".to_owned());
     }
@@ -310,11 +310,11 @@ fn apply_op(
     };
     let mut parts: Vec<&str> = parse_list(current.or(key.default).unwrap_or_default()).collect();
     if matches!(op, ConfigOp::Append(_)) {
-        let mut present: BTreeSet<&str> = parts.iter().copied().collect();
+        let mut present: SortedSet<&str> = parts.iter().copied().collect();
         parts.extend(parse_list(given).filter(|part| present.insert(part)));
     } else {
         // Each given item removes one occurrence, as Java's `List.remove` does.
-        let mut to_remove = BTreeMap::<&str, usize>::new();
+        let mut to_remove = SortedMap::<&str, usize>::new();
         parse_list(given).for_each(|part| *to_remove.entry(part).or_default() += 1);
         parts.retain(|part| match to_remove.get_mut(part) {
             Some(count @ 1..) => {
@@ -366,8 +366,8 @@ pub(super) fn set_cluster_min_isr(draft: &mut MetadataDraft<'_>) {
 fn check_min_insync_replicas(
     resource: &ConfigResource,
     requested: &ResourceChanges<'_>,
-    before: &BTreeMap<String, String>,
-    after: &BTreeMap<String, String>,
+    before: &SortedMap<String, String>,
+    after: &SortedMap<String, String>,
 ) -> Result<(), ApiError> {
     let named = requested.changes.iter().any(|(name, _)| *name == MIN_INSYNC_REPLICAS);
     let removed = before.contains_key(MIN_INSYNC_REPLICAS) && !after.contains_key(MIN_INSYNC_REPLICAS);
@@ -404,10 +404,10 @@ fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), ApiError
 fn record(
     draft: &mut MetadataDraft<'_>,
     resource: &ConfigResource,
-    before: &BTreeMap<String, String>,
-    after: &BTreeMap<String, String>,
+    before: &SortedMap<String, String>,
+    after: &SortedMap<String, String>,
 ) {
-    let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let names: SortedSet<&String> = before.keys().chain(after.keys()).collect();
     let differing = names.into_iter().filter(|name| before.get(*name) != after.get(*name));
     let records: Vec<Record> = differing
         .map(|name| Record::Config { resource: resource.clone(), name: name.clone(), value: after.get(name).cloned() })

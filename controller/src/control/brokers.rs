@@ -26,6 +26,7 @@ use super::partitions::{
     remove_corrupt, remove_offline_from_elr, remove_offline_replicas, unassign_replaced_dirs,
 };
 use super::sessions::BrokerSessions;
+use collections::{SortedMap, SortedSet};
 use metadata::image::{BrokerImage, Image, METADATA_VERSION};
 use metadata::record::{Endpoint, FeatureRange, Record, SecurityProtocol};
 use protocol::error_code::ErrorCode;
@@ -34,7 +35,6 @@ use protocol::internal::{CleanShutdownProof, MetadataCheckpoint};
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the finalized level of a feature. The default is 1 for `metadata.version` and 0 for all other features.
 #[instrumentation::mutate]
@@ -86,7 +86,7 @@ pub(super) fn register(
 struct Registration {
     listeners: Vec<Endpoint>,
     directories: Vec<DirectoryId>,
-    features: BTreeMap<String, FeatureRange>,
+    features: SortedMap<String, FeatureRange>,
 }
 
 #[instrumentation::mutate]
@@ -140,7 +140,7 @@ fn directories(
     request: &BrokerRegistrationRequest,
 ) -> Result<Vec<DirectoryId>, ErrorCode> {
     let directories: Vec<DirectoryId> = request.log_dirs.iter().map(|id| DirectoryId(*id)).collect();
-    let unique: BTreeSet<&DirectoryId> = directories.iter().collect();
+    let unique: SortedSet<&DirectoryId> = directories.iter().collect();
     let reserved = directories.iter().any(|directory| directory.0.as_u128() < RESERVED_DIRECTORIES);
     let mut others = image.brokers().filter(|(id, _)| *id != broker_id);
     let taken = others.any(|(_, other)| other.directories.iter().any(|directory| unique.contains(directory)));
@@ -163,7 +163,7 @@ fn listeners(request: &BrokerRegistrationRequest) -> Result<Vec<Endpoint>, Error
     };
     let listeners: Option<Vec<Endpoint>> = request.listeners.iter().map(endpoint).collect();
     let listeners = listeners.filter(|listeners| {
-        let names: BTreeSet<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
+        let names: SortedSet<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
         names.len() == listeners.len()
     });
     listeners.ok_or(ErrorCode::InvalidRegistration)
@@ -172,12 +172,12 @@ fn listeners(request: &BrokerRegistrationRequest) -> Result<Vec<Endpoint>, Error
 /// Validates the broker's feature ranges: each must contain the finalized level. A broker supports only level 0 of a
 /// feature that it omits (`ClusterControlManager.processRegistrationFeature`).
 #[instrumentation::mutate]
-fn features(image: &Image, request: &BrokerRegistrationRequest) -> Result<BTreeMap<String, FeatureRange>, ErrorCode> {
+fn features(image: &Image, request: &BrokerRegistrationRequest) -> Result<SortedMap<String, FeatureRange>, ErrorCode> {
     let range = |feature: &protocol::messages::broker_registration_request::Feature| {
         let range = FeatureRange { min: feature.min_supported_version, max: feature.max_supported_version };
         (feature.name.to_string(), range)
     };
-    let features: BTreeMap<String, FeatureRange> = request.features.iter().map(range).collect();
+    let features: SortedMap<String, FeatureRange> = request.features.iter().map(range).collect();
     let supported = features.iter().all(|(name, range)| range.contains(level_or_default(image, name)));
     let named = image.features.iter().all(|(name, _)| features.contains_key(name));
     if supported && named { Ok(features) } else { Err(ErrorCode::UnsupportedVersion) }

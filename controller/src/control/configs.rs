@@ -1,13 +1,13 @@
 //! Pure. Topic configs in CreateTopics: validation, config records, and the effective configs in the response.
 
 use super::draft::MetadataDraft;
+use collections::SortedMap;
 use metadata::config::{Properties, describe, limits, topic};
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
 use protocol::messages::StrBytes;
 use protocol::messages::create_topics_request::CreatableTopicConfig;
 use protocol::messages::create_topics_response::CreatableTopicConfigs;
-use std::collections::BTreeMap;
 
 /// An error code and its human-readable message.
 pub(super) type ApiError = (ErrorCode, String);
@@ -18,7 +18,7 @@ pub(super) type ApiError = (ErrorCode, String);
 pub(super) fn read(
     properties: &Properties,
     given: &[CreatableTopicConfig],
-) -> Result<BTreeMap<String, String>, ApiError> {
+) -> Result<SortedMap<String, String>, ApiError> {
     let without_value: Vec<&str> =
         given.iter().filter(|config| config.value.is_none()).map(|config| config.name.as_str()).collect();
     if !without_value.is_empty() {
@@ -26,16 +26,16 @@ pub(super) fn read(
         return Err((ErrorCode::InvalidConfig, format!("Null value not supported for topic configs: {names}")));
     }
     let pair = |config: &CreatableTopicConfig| Some((config.name.to_string(), config.value.as_ref()?.to_string()));
-    let configs: BTreeMap<String, String> = given.iter().filter_map(pair).collect();
+    let configs: SortedMap<String, String> = given.iter().filter_map(pair).collect();
     topic::validate(&configs)
-        .and_then(|()| limits::check_topic_change(properties, &BTreeMap::new(), &configs))
+        .and_then(|()| limits::check_topic_change(properties, &SortedMap::new(), &configs))
         .map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))?;
     Ok(configs)
 }
 
 /// Writes a config record for each of a topic's configs.
 #[instrumentation::mutate]
-pub(super) fn record(draft: &mut MetadataDraft<'_>, topic: &str, configs: BTreeMap<String, String>) {
+pub(super) fn record(draft: &mut MetadataDraft<'_>, topic: &str, configs: SortedMap<String, String>) {
     for (name, value) in configs {
         draft.push(Record::Config { resource: ConfigResource::Topic(topic.to_owned()), name, value: Some(value) });
     }

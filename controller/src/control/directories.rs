@@ -11,6 +11,7 @@
 
 use super::draft::MetadataDraft;
 use super::partitions;
+use collections::SortedMap;
 use metadata::image::{BrokerImage, Image, PartitionImage};
 use metadata::record::Record;
 use protocol::error_code::ErrorCode;
@@ -19,17 +20,16 @@ use protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
     assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
 };
-use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// The number of replicas in each log directory.
-pub(super) struct DirectoryLoads(BTreeMap<DirectoryId, usize>);
+pub(super) struct DirectoryLoads(SortedMap<DirectoryId, usize>);
 
 #[instrumentation::mutate]
 impl DirectoryLoads {
     /// Counts the replicas of each directory in an image.
     pub fn from_image(image: &Image) -> Self {
-        let mut loads = BTreeMap::new();
+        let mut loads = SortedMap::new();
         let each = image.partitions().flat_map(|(_, state)| &state.directories);
         for directory in each.filter(|directory| directory.is_assigned()) {
             *loads.entry(*directory).or_default() += 1;
@@ -47,7 +47,7 @@ impl DirectoryLoads {
 }
 
 #[instrumentation::mutate]
-fn choose(loads: &mut BTreeMap<DirectoryId, usize>, image: &Image, broker_id: BrokerId) -> DirectoryId {
+fn choose(loads: &mut SortedMap<DirectoryId, usize>, image: &Image, broker_id: BrokerId) -> DirectoryId {
     let directories = image.broker(broker_id).map_or(&[][..], |broker| &broker.directories);
     let load = |directory: &&DirectoryId| loads.get(*directory).copied().unwrap_or(0);
     let Some(least_loaded) = directories.iter().min_by_key(load).copied() else { return DirectoryId::ZERO };

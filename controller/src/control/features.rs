@@ -4,6 +4,7 @@
 use super::configs::ApiError;
 use super::draft::MetadataDraft;
 use super::operations::ControllerFeatures;
+use collections::SortedMap;
 use metadata::image::{
     FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, supported_features, supported_metadata_versions,
 };
@@ -15,7 +16,6 @@ use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use protocol::security::ClusterSecret;
-use std::collections::BTreeMap;
 
 /// The upgrade types of the wire protocol (`FeatureUpdate.UpgradeType`).
 const UPGRADE: i8 = 1;
@@ -28,7 +28,7 @@ const SECURITY_ELEMENTS_MAX: usize = 10_000;
 const SECURITY_BYTES_MAX: usize = 2 << 20;
 
 /// The features that each other controller supports; `None` for one that did not respond.
-type ControllerVersions = BTreeMap<BrokerId, Option<ControllerFeatures>>;
+type ControllerVersions = SortedMap<BrokerId, Option<ControllerFeatures>>;
 
 /// Records the active controller's term id once.
 #[instrumentation::mutate]
@@ -351,7 +351,7 @@ mod tests {
         ] {
             let request =
                 UpdateFeaturesRequest::default().with_feature_updates(updates).with_validate_only(validate_only);
-            let response = fixture.decide(UpdateFeatures { request, version: 1, controllers: BTreeMap::new() });
+            let response = fixture.decide(UpdateFeatures { request, version: 1, controllers: SortedMap::new() });
             assert_eq!(response.error_message.as_ref().and_then(|message| message.rsplit(". ").next()), error);
             assert_eq!(fixture.records, []);
         }

@@ -1,10 +1,10 @@
 //! Metadata invariants that the unit tests check after every record.
 
+use collections::SortedSet;
 use metadata::config::{Properties, TopicConfig};
 use metadata::image::{BrokerImage, Image, PartitionImage};
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
-use std::collections::BTreeSet;
 
 /// Checks the invariants for one record, given the images before and after it.
 pub(super) fn check(before: &Image, record: &Record, after: &Image, properties: &Properties) {
@@ -50,7 +50,7 @@ fn epochs_never_decrease(before: &Image, after: &Image) {
 
 /// Each broker has one registration, and broker epochs are unique.
 fn broker_epochs_are_unique(image: &Image) {
-    let epochs: BTreeSet<BrokerEpoch> = image.brokers().map(|(_, broker)| broker.epoch).collect();
+    let epochs: SortedSet<BrokerEpoch> = image.brokers().map(|(_, broker)| broker.epoch).collect();
     assert_eq!(epochs.len(), image.brokers().count(), "broker epochs {epochs:?}");
 }
 
@@ -73,7 +73,7 @@ fn isr_and_elr_are_valid(image: &Image, properties: &Properties) {
             let tp = TopicPartition { topic_id: topic.id, partition };
             let PartitionImage { replicas, isr, elr, leader, last_known_elr, .. } = state;
             let members: Vec<&BrokerId> = isr.iter().chain(elr).collect();
-            let unique: BTreeSet<&BrokerId> = members.iter().copied().collect();
+            let unique: SortedSet<&BrokerId> = members.iter().copied().collect();
             assert_eq!(unique.len(), members.len(), "the ISR and ELR of {tp} contain a duplicate: {state:?}");
             assert!(
                 unique.iter().all(|member| replicas.contains(member)),
@@ -98,10 +98,10 @@ fn isr_and_elr_are_valid(image: &Image, properties: &Properties) {
 fn reassignments_are_valid(image: &Image) {
     for (tp, state) in image.partitions() {
         let PartitionImage { replicas, adding_replicas, removing_replicas, isr, directories, .. } = state;
-        let unique: BTreeSet<&BrokerId> = replicas.iter().collect();
+        let unique: SortedSet<&BrokerId> = replicas.iter().collect();
         assert_eq!((unique.len(), directories.len()), (replicas.len(), replicas.len()), "replicas of {tp}: {state:?}");
         assert!(!replicas.is_empty(), "{tp} has no replicas");
-        let reassigning: BTreeSet<&BrokerId> = adding_replicas.iter().chain(removing_replicas).collect();
+        let reassigning: SortedSet<&BrokerId> = adding_replicas.iter().chain(removing_replicas).collect();
         assert_eq!(
             reassigning.len(),
             adding_replicas.len() + removing_replicas.len(),

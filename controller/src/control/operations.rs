@@ -34,6 +34,7 @@ pub use {
 };
 
 use super::{ControllerState, Decision, MetadataDraft};
+use collections::SortedMap;
 use metadata::{config::Properties, image::Image};
 use protocol::{
     error_code::ErrorCode,
@@ -44,7 +45,6 @@ use requests::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };
-use std::collections::BTreeMap;
 
 /// Returns a response with the given throttle time, in milliseconds.
 pub type ThrottleSetter<R> = fn(R, i32) -> R;
@@ -159,7 +159,7 @@ pub struct OperationInputs {
     pub random_topic_id: fn() -> TopicId,
     /// The features that the other controllers support; `None` for one that did not respond. Empty
     /// without [`IntoOperation::NEEDS_CONTROLLERS`].
-    pub controllers: BTreeMap<BrokerId, Option<ControllerFeatures>>,
+    pub controllers: SortedMap<BrokerId, Option<ControllerFeatures>>,
 }
 
 /// A request that brokers forward. A request that is itself an [`Operation`] needs no implementation.

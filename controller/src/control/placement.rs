@@ -5,9 +5,9 @@
 //! one, which spreads leaders and followers. After as many partitions as there are unfenced brokers, the racks and
 //! brokers are shuffled so that the same replica sets do not repeat.
 
+use collections::SortedMap;
 use metadata::image::Image;
 use protocol::ids::BrokerId;
-use std::collections::BTreeMap;
 
 /// A broker that can receive new replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,7 +146,7 @@ struct RackList {
 impl RackList {
     fn new(brokers: &[UsableBroker], seed: u64) -> Self {
         let mut rng = SplitMix64(seed);
-        let mut by_rack: BTreeMap<Option<&str>, (Vec<BrokerId>, Vec<BrokerId>)> = BTreeMap::new();
+        let mut by_rack: SortedMap<Option<&str>, (Vec<BrokerId>, Vec<BrokerId>)> = SortedMap::new();
         for broker in brokers {
             let (unfenced, fenced) = by_rack.entry(broker.rack.as_deref()).or_default();
             if broker.fenced { fenced.push(broker.id) } else { unfenced.push(broker.id) }

@@ -1,6 +1,7 @@
 //! Pure. Sets and deletes client quotas (`ClientQuotaControlManager`).
 
 use super::{configs::ApiError, draft::MetadataDraft, features::check_security_request, slices::size};
+use collections::{SortedMap, SortedSet};
 use metadata::record::Record;
 use protocol::{
     error_code::ErrorCode,
@@ -12,7 +13,6 @@ use protocol::{
     quota::{QuotaEntity, QuotaKind, QuotaValue},
     security_errors::quota_result,
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Alters each entity completely or not at all.
 #[instrumentation::mutate]
@@ -21,7 +21,7 @@ pub(super) fn alter(
     request: &AlterClientQuotasRequest,
 ) -> Result<AlterClientQuotasResponse, ApiError> {
     check_security_request(request.entries.len(), size(request, 1))?;
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let entries = request.entries.iter().map(|entry| match alter_entity(draft, entry, &mut seen) {
         Ok(()) => quota_result(entry),
         Err(why) => quota_result(entry)
@@ -37,14 +37,14 @@ pub(super) fn alter(
 fn alter_entity(
     draft: &mut MetadataDraft<'_>,
     entry: &EntryData,
-    seen: &mut BTreeSet<QuotaEntity>,
+    seen: &mut SortedSet<QuotaEntity>,
 ) -> Result<(), String> {
     let entity =
         QuotaEntity::from_wire(entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref())))?;
     if !seen.insert(entity.clone()) {
         return Err("Ignoring duplicate entity".to_owned());
     }
-    let mut changes = BTreeMap::new();
+    let mut changes = SortedMap::new();
     for operation in &entry.ops {
         let parsed = parse(&entity, operation);
         // A quota that the entity cannot have is already absent (`ClientQuotaControlManager.alterClientQuotaEntity`).

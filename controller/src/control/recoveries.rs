@@ -4,10 +4,10 @@
 //! until there is a leader. [`super::partitions::recover`] runs the election. A report is valid for one leader epoch
 //! and one broker epoch.
 
+use collections::SortedMap;
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, TopicPartition};
 use protocol::internal::{LogExtent, ReplicaLogInfoRequest};
-use std::collections::BTreeMap;
 
 /// The time that brokers get to restart after a metadata restore, in milliseconds.
 const RESTART_GRACE_MS: u64 = 60_000;
@@ -38,13 +38,13 @@ pub(super) struct PartitionReports {
     /// The time of the first report.
     pub since: MonotonicMillis,
     /// The latest report of each replica, with the broker epoch that it was sent in.
-    pub replicas: BTreeMap<BrokerId, (BrokerEpoch, ReplicaReport)>,
+    pub replicas: SortedMap<BrokerId, (BrokerEpoch, ReplicaReport)>,
 }
 
 /// Collects the log reports of all partitions in unclean recovery.
 #[derive(Debug, Default)]
 pub(super) struct RecoveryTracker {
-    reports: BTreeMap<TopicPartition, PartitionReports>,
+    reports: SortedMap<TopicPartition, PartitionReports>,
     /// The time at which a metadata restore was last detected.
     restored_at: Option<MonotonicMillis>,
 }
@@ -60,7 +60,7 @@ impl RecoveryTracker {
         for info in &request.replicas {
             let leader_epoch = info.current_leader_epoch;
             if is_leaderless_since(image, info.partition, leader_epoch) {
-                let empty = || PartitionReports { leader_epoch, since: now, replicas: BTreeMap::new() };
+                let empty = || PartitionReports { leader_epoch, since: now, replicas: SortedMap::new() };
                 let reports = self.reports.entry(info.partition).or_insert_with(empty);
                 let report = match (info.log.clone(), info.is_corrupt) {
                     (None, true) => ReplicaReport::NeedsRepair,

@@ -13,10 +13,10 @@
 //! controller restarts every session and probes every broker immediately (`BrokerHeartbeatTracker`,
 //! `BrokerHeartbeatManager`).
 
+use collections::SortedMap;
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset, MonotonicMillis};
 use protocol::messages::BrokerHeartbeatRequest;
-use std::collections::BTreeMap;
 
 /// The delay between two probes of a broker, in milliseconds.
 pub const PROBE_INTERVAL_MS: u64 = 100;
@@ -102,7 +102,7 @@ pub struct BrokerSessions {
     timeout_ms: u64,
     /// Whether a broken heartbeat connection leads to a probe.
     may_probe: bool,
-    by_broker: BTreeMap<BrokerId, Session>,
+    by_broker: SortedMap<BrokerId, Session>,
     /// The next offset of the image that the sessions were last reconciled with.
     image_offset: MetadataOffset,
 }
@@ -112,7 +112,7 @@ impl BrokerSessions {
     /// Creates a tracker without sessions. `timeout_ms` is `broker.session.timeout.ms`, and `may_probe` is
     /// `gregor.fast.failover.enable`.
     pub fn new(timeout_ms: u64, may_probe: bool) -> Self {
-        Self { timeout_ms, may_probe, by_broker: BTreeMap::new(), image_offset: MetadataOffset(0) }
+        Self { timeout_ms, may_probe, by_broker: SortedMap::new(), image_offset: MetadataOffset(0) }
     }
 
     /// Restarts the session of every registered broker, and returns a probe for each.

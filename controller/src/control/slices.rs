@@ -4,8 +4,8 @@
 //! Elements that could conflict, such as duplicate names, stay in one slice. The request types that are not sliced cost
 //! only a few dozen bytes per element.
 
+use collections::SortedMap;
 use protocol::messages::Encodable;
-use std::collections::BTreeMap;
 
 /// A slice is full when it reaches this number of topics or resources, or this number of bytes.
 const SLICE_ELEMENTS: usize = 500;
@@ -20,7 +20,7 @@ pub(super) fn size(element: &impl Encodable, version: i16) -> usize {
 /// Groups elements into slices by size. Elements with the same name go into the same slice.
 #[instrumentation::mutate]
 pub(super) fn slice<T>(elements: impl Iterator<Item = T>, describe: impl Fn(&T) -> (String, usize)) -> Vec<Vec<T>> {
-    let (mut slices, mut slice_of, mut bytes) = (vec![Vec::new()], BTreeMap::new(), 0);
+    let (mut slices, mut slice_of, mut bytes) = (vec![Vec::new()], SortedMap::new(), 0);
     for element in elements {
         let (name, size) = describe(&element);
         let at = *slice_of.entry(name).or_insert_with(|| {

@@ -12,6 +12,7 @@ use super::configs::{self, ApiError};
 use super::directories::DirectoryLoads;
 use super::draft::MetadataDraft;
 use super::placement;
+use collections::{SortedMap, SortedSet};
 use metadata::config::Properties;
 use metadata::image::Image;
 use metadata::record::{LeaderRecoveryState, Record};
@@ -25,7 +26,6 @@ use protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, topic_name,
 };
 use protocol::topic_name;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of Kafka's metadata topic. As in Kafka, clients cannot create it.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -52,7 +52,7 @@ pub(super) fn create(
     let duplicates = duplicate_names(request.topics.iter().map(|topic| topic.name.as_str()));
     let is_too_large = is_too_large(draft.properties(), request);
     let mut results = Vec::with_capacity(request.topics.len());
-    let mut reported = BTreeSet::new();
+    let mut reported = SortedSet::new();
     let mut index = TopicIndex { loads: DirectoryLoads::from_image(draft.image()), names: None };
     for (at, (topic, topic_id)) in request.topics.iter().zip(topic_ids).enumerate() {
         let name = topic.name.as_str();
@@ -79,8 +79,8 @@ pub(super) fn create(
 
 /// Returns the names that occur more than once.
 #[instrumentation::mutate]
-fn duplicate_names<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
-    let mut seen = BTreeSet::new();
+fn duplicate_names<'a>(names: impl Iterator<Item = &'a str>) -> SortedSet<&'a str> {
+    let mut seen = SortedSet::new();
     names.filter(|name| !seen.insert(*name)).collect()
 }
 
@@ -106,7 +106,7 @@ struct TopicIndex {
     loads: DirectoryLoads,
     /// Topic names, keyed by the name with dots replaced by underscores. Built when the first name with either
     /// character is checked.
-    names: Option<BTreeMap<String, String>>,
+    names: Option<SortedMap<String, String>>,
 }
 
 #[instrumentation::mutate]
@@ -225,7 +225,7 @@ fn read_assignments(image: &Image, topic: &CreatableTopic) -> Result<Vec<Vec<Bro
     if topic.num_partitions != DEFAULT_COUNT {
         return request("numPartitions was not set to -1.");
     }
-    let mut by_partition: BTreeMap<i32, Vec<BrokerId>> = BTreeMap::new();
+    let mut by_partition: SortedMap<i32, Vec<BrokerId>> = SortedMap::new();
     let mut expected = None;
     for CreatableReplicaAssignment { partition_index, broker_ids, .. } in &topic.assignments {
         if by_partition.contains_key(partition_index) {
@@ -250,7 +250,7 @@ pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], expected: usi
     if replicas.is_empty() {
         return reject("includes an empty replica list.".to_owned());
     }
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for replica in replicas {
         if image.broker(*replica).is_none() {
             return reject(format!("includes broker {replica}, but no such broker is registered."));
@@ -323,7 +323,7 @@ pub(super) fn delete(
     let enabled = draft.properties().boolean("delete.topic.enable");
     let duplicates = duplicate_topics(draft.image(), &requested);
     let mut results = Vec::with_capacity(requested.len());
-    let mut reported = BTreeSet::new();
+    let mut reported = SortedSet::new();
     for topic in requested {
         let deleted = if !enabled {
             Err(deletion_disabled(version))
@@ -422,10 +422,10 @@ fn topics_to_delete(request: &DeleteTopicsRequest) -> Vec<TopicRef> {
 
 /// Returns the topics that a request lists more than once: by the same name, by the same id, or once by each.
 #[instrumentation::mutate]
-fn duplicate_topics(image: &Image, requested: &[TopicRef]) -> BTreeSet<TopicRef> {
-    let mut by_id: BTreeMap<TopicId, Vec<&TopicRef>> = BTreeMap::new();
-    let mut duplicates = BTreeSet::new();
-    let mut seen = BTreeSet::new();
+fn duplicate_topics(image: &Image, requested: &[TopicRef]) -> SortedSet<TopicRef> {
+    let mut by_id: SortedMap<TopicId, Vec<&TopicRef>> = SortedMap::new();
+    let mut duplicates = SortedSet::new();
+    let mut seen = SortedSet::new();
     for topic in requested {
         if matches!(topic, TopicRef::ByName(_) | TopicRef::ById(_)) {
             if !seen.insert(topic) {

@@ -1,6 +1,7 @@
 //! Pure. Sets and deletes the SCRAM credentials of users (`ScramControlManager`, KIP-554).
 
 use super::{configs::ApiError, draft::MetadataDraft, features::check_security_request, slices::size};
+use collections::SortedMap;
 use metadata::record::Record;
 use protocol::{
     error_code::ErrorCode,
@@ -13,7 +14,6 @@ use protocol::{
     security::{SCRAM_ITERATIONS, ScramCredential, ScramMechanism},
 };
 use security::sasl::scram;
-use std::collections::BTreeMap;
 
 /// The longest salt, in bytes. Every client that names the user receives it, before it has authenticated.
 const SALT_BYTES_MAX: usize = 1_024;
@@ -28,7 +28,7 @@ pub(super) fn alter(
     request: &AlterUserScramCredentialsRequest,
 ) -> Result<AlterUserScramCredentialsResponse, ApiError> {
     check_security_request(request.deletions.len() + request.upsertions.len(), size(request, 0))?;
-    let mut by_user: BTreeMap<&StrBytes, Vec<CredentialChange<'_>>> = BTreeMap::new();
+    let mut by_user: SortedMap<&StrBytes, Vec<CredentialChange<'_>>> = SortedMap::new();
     for deletion in &request.deletions {
         by_user.entry(&deletion.name).or_default().push((deletion.mechanism, None));
     }
@@ -51,7 +51,7 @@ fn alter_user(draft: &mut MetadataDraft<'_>, user: &str, changes: &[CredentialCh
     if user.is_empty() {
         return error(ErrorCode::UnacceptableCredential, "Username must not be empty");
     }
-    let mut credentials = BTreeMap::new();
+    let mut credentials = SortedMap::new();
     for (code, upsertion) in changes {
         let Some(mechanism) = ScramMechanism::from_code(*code) else {
             return error(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");

@@ -14,15 +14,15 @@ use super::{
     members::{Members, ReplicaKey},
     types::LogId,
 };
+use collections::{SortedMap, SortedSet};
 use metadata::{image::MetadataHistory, record::FeatureRange};
 use protocol::ids::{BrokerId, DirectoryId};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The node ids of the voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VoterSet(pub BTreeSet<BrokerId>);
+pub struct VoterSet(pub SortedSet<BrokerId>);
 
 #[instrumentation::mutate]
 impl VoterSet {
@@ -170,7 +170,7 @@ pub enum AdmissionDecision {
 
 /// Chooses the next step from this controller's status and the latest status of each other controller.
 #[instrumentation::mutate]
-pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
+pub fn admit(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     match (own.is_dynamic(), own.has_history || others.values().any(|other| other.has_history)) {
         (false, _) => admit_to_static(own, others),
         (true, false) => admit_to_new(own, others),
@@ -180,7 +180,7 @@ pub fn admit(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> Adm
 
 /// Returns the members of a dynamic quorum in the most complete of the logs.
 #[instrumentation::mutate]
-pub fn newest_members<'a>(own: &'a VoterStatus, others: &'a BTreeMap<BrokerId, VoterStatus>) -> Option<&'a Members> {
+pub fn newest_members<'a>(own: &'a VoterStatus, others: &'a SortedMap<BrokerId, VoterStatus>) -> Option<&'a Members> {
     let logs = others.values().chain([own]).filter(|status| status.members().is_some());
     logs.max_by_key(|status| status.progress.last)?.members()
 }
@@ -188,12 +188,12 @@ pub fn newest_members<'a>(own: &'a VoterStatus, others: &'a BTreeMap<BrokerId, V
 /// A majority of the initial voters founds a dynamic quorum. If the controllers were formatted with different lists, such
 /// as with `--standalone` twice, the one with the lowest id prevails and the others observe.
 #[instrumentation::mutate]
-fn admit_to_new(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
+fn admit_to_new(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     let Some(initial) = own.initial_voters() else { return AdmissionDecision::WaitFor(VoterSet::default()) };
     let agrees =
         |id: &BrokerId| *id == own.node_id || others.get(id).and_then(VoterStatus::initial_voters) == Some(initial);
     let founders = others.range(..own.node_id).filter(|(_, other)| other.initial_voters().is_some());
-    let rivals: BTreeSet<BrokerId> = founders.map(|(id, _)| *id).filter(|id| !agrees(id)).collect();
+    let rivals: SortedSet<BrokerId> = founders.map(|(id, _)| *id).filter(|id| !agrees(id)).collect();
     let voters = initial.voters();
     if rivals.is_empty() && voters.0.iter().filter(|id| agrees(id)).count() >= voters.majority() {
         return AdmissionDecision::Bootstrap;
@@ -204,10 +204,10 @@ fn admit_to_new(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> 
 /// The witnesses are a majority of the newest voters. They then intersect every majority of the next and the previous
 /// voters too, so no change that they do not know can be committed.
 #[instrumentation::mutate]
-fn admit_to_dynamic(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
+fn admit_to_dynamic(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     let Some(members) = newest_members(own, others) else { return AdmissionDecision::WaitFor(VoterSet::default()) };
     let has_responded = |key: &ReplicaKey| *key == own.key() || others.get(&key.id).is_some_and(|it| it.key() == *key);
-    let missing: BTreeSet<BrokerId> =
+    let missing: SortedSet<BrokerId> =
         members.voter_keys().filter(|key| !has_responded(key)).map(|key| key.id).collect();
     let witnesses = others.values().filter(|other| other.is_voting && members.has_voter(other.key()));
     if witnesses.count() < members.voters().majority() && !missing.is_empty() {
@@ -225,14 +225,14 @@ fn upper_bound<'a>(own: &VoterStatus, others: impl Iterator<Item = &'a VoterStat
 }
 
 #[instrumentation::mutate]
-fn admit_to_static(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>) -> AdmissionDecision {
+fn admit_to_static(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     let agreeing: Vec<&VoterStatus> = others.values().filter(|other| other.voters == own.voters).collect();
     let is_new = !own.has_history && others.values().all(|other| !other.has_history);
     if is_new && agreeing.len() + 1 >= own.voters.majority() {
         return AdmissionDecision::Bootstrap;
     }
     let has_responded = |id: &BrokerId| *id == own.node_id || agreeing.iter().any(|other| other.node_id == *id);
-    let missing: BTreeSet<BrokerId> = own.voters.0.iter().copied().filter(|id| !has_responded(id)).collect();
+    let missing: SortedSet<BrokerId> = own.voters.0.iter().copied().filter(|id| !has_responded(id)).collect();
     // A set of this size intersects every majority. If all voters responded and too few have state, the best log among
     // them is the only option.
     let witnesses = own.voters.0.len() - own.voters.majority() + 1;
@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     fn voter_with_history_does_not_bootstrap_when_others_are_empty() {
-        let others = BTreeMap::from([(BrokerId(2), empty(2, THREE))]);
+        let others = SortedMap::from([(BrokerId(2), empty(2, THREE))]);
         assert_eq!(admit(&voter(1, THREE, 2, 9), &others), AdmissionDecision::WaitFor(set(&[3])));
     }
 

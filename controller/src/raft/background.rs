@@ -7,13 +7,14 @@ use super::{
     voter::VoterStage,
 };
 use crate::event::ControllerEvent;
+use collections::SortedMap;
 use openraft::{
     errors::{InitializeError, RaftError},
     raft::VoteRequest,
 };
 use protocol::ids::BrokerId;
 use runtime::{observe::emit, time};
-use std::{collections::BTreeMap, error::Error, time::Duration};
+use std::{error::Error, time::Duration};
 
 /// The interval at which a controller that is not yet a voter polls its peers or its own log.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -89,7 +90,7 @@ impl Raft {
 
     /// Polls the other voters until the catch-up target is known. Returns `None` for a new cluster.
     async fn discover(&self) -> Result<Option<RaftProgress>, BackgroundError> {
-        let (mut others, mut warned_at) = (BTreeMap::new(), time::now());
+        let (mut others, mut warned_at) = (SortedMap::new(), time::now());
         let (mut majority_since, mut is_stored, mut is_refused) = (None, false, false);
         loop {
             let (all_responded, refusal) = self.poll_others(&mut others).await;
@@ -137,7 +138,7 @@ impl Raft {
 
     /// Updates the statuses of the other controllers. Returns whether all that are known have responded, and the
     /// reason if one has refused.
-    async fn poll_others(&self, others: &mut BTreeMap<BrokerId, VoterStatus>) -> (bool, Option<String>) {
+    async fn poll_others(&self, others: &mut SortedMap<BrokerId, VoterStatus>) -> (bool, Option<String>) {
         if !self.voter.is_dynamic() {
             others.append(&mut self.peers.statuses(&self.members()).await);
             if others.values().all(|other| other.members().is_none()) {
@@ -207,7 +208,7 @@ impl Raft {
         if self.raft.is_initialized().await? {
             return Ok(());
         }
-        let nodes: BTreeMap<_, _> = first.to_membership().nodes().map(|(id, node)| (*id, node.clone())).collect();
+        let nodes: SortedMap<_, _> = first.to_membership().nodes().map(|(id, node)| (*id, node.clone())).collect();
         match self.raft.initialize(nodes).await {
             // `NotAllowed` means that another controller initialized the quorum first.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
@@ -233,7 +234,7 @@ impl Raft {
 }
 
 /// Says why a controller waits for the `missing` ones, and what an operator can do.
-fn obstacle(own: &VoterStatus, others: &BTreeMap<BrokerId, VoterStatus>, missing: &VoterSet) -> String {
+fn obstacle(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>, missing: &VoterSet) -> String {
     if !own.is_dynamic() {
         return format!(
             "its metadata log is empty or its voters changed: start controllers {missing} with the same \

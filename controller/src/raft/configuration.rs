@@ -4,10 +4,11 @@ use super::{
     admission::VoterSet,
     members::{MemberEndpoint, Members, ReplicaKey},
 };
+use collections::SortedMap;
 use metadata::record::FeatureRange;
 use protocol::ids::{BrokerId, DirectoryId};
 use requests::address::is_loopback;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// Raft timing, snapshot and log options. The defaults suit a low-latency network.
 #[derive(Clone, Debug)]
@@ -82,7 +83,7 @@ pub struct DynamicQuorumConfig {
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<String>,
     /// The voters of `format --initial-controllers` or `--standalone`.
-    pub initial_voters: BTreeMap<BrokerId, MemberEndpoint>,
+    pub initial_voters: SortedMap<BrokerId, MemberEndpoint>,
     /// `controller.quorum.auto.join.enable`.
     pub auto_join: bool,
 }
@@ -95,7 +96,7 @@ pub struct QuorumConfig {
     /// The configured `cluster.id`.
     pub cluster_id: String,
     /// The `host:port` of each voter of a static quorum, including this node. Empty for a dynamic quorum.
-    pub voters: BTreeMap<BrokerId, String>,
+    pub voters: SortedMap<BrokerId, String>,
     /// The directory id, the address and the first contacts.
     pub dynamic: DynamicQuorumConfig,
     /// The range of `metadata.version` levels that this node supports.

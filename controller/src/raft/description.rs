@@ -1,8 +1,9 @@
 //! The leader's view of the voters and observers, for DescribeQuorum.
 
 use super::{Raft, members::Member};
+use collections::SortedMap;
 use protocol::ids::BrokerId;
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// The leader's view of the quorum. Offsets are Raft log indexes; each entry is a batch of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,7 +13,7 @@ pub struct QuorumState {
     /// The index after the last committed entry.
     pub committed_end: i64,
     /// The replication state of each voter and observer, including the leader.
-    pub members: BTreeMap<BrokerId, MemberState>,
+    pub members: SortedMap<BrokerId, MemberState>,
 }
 
 /// The leader's view of one voter or observer.

@@ -11,16 +11,14 @@ use super::{
     admission::VoterSet,
     types::{LogId, Membership, RaftNode, StoredMembership},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, DirectoryId},
 };
 use requests::address::is_loopback;
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::fmt;
 use thiserror::Error;
 
 /// The limit on the voters and observers together. The leader replicates to each of them.
@@ -67,7 +65,7 @@ pub struct Members {
     /// The entry that lists them; `None` if they come from the configuration.
     pub log_id: Option<LogId>,
     /// The voters and the observers, by node id.
-    pub nodes: BTreeMap<BrokerId, Member>,
+    pub nodes: SortedMap<BrokerId, Member>,
 }
 
 /// The reason why the members did not change. The messages follow `AddVoterHandler` and `RemoveVoterHandler`.
@@ -132,21 +130,21 @@ impl VoterChangeError {
 #[instrumentation::mutate]
 impl Members {
     /// Returns the voters of a static quorum, given the `host:port` of each.
-    pub fn configured(addresses: &BTreeMap<BrokerId, String>) -> Self {
+    pub fn configured(addresses: &SortedMap<BrokerId, String>) -> Self {
         let voter = |address: &String| Member { directory_id: None, address: address.clone(), is_voter: true };
         Self { log_id: None, nodes: addresses.iter().map(|(id, address)| (*id, voter(address))).collect() }
     }
 
     /// Returns a dynamic quorum of these voters.
-    pub fn initial(voters: &BTreeMap<BrokerId, MemberEndpoint>) -> Self {
+    pub fn initial(voters: &SortedMap<BrokerId, MemberEndpoint>) -> Self {
         Self { log_id: None, nodes: voters.iter().map(|(id, endpoint)| (*id, member(endpoint, true))).collect() }
     }
 
     /// Returns the members in a log entry, or `None` if it is that of a static quorum.
     pub fn of_dynamic(stored: &StoredMembership) -> Option<Self> {
-        let voters: BTreeSet<BrokerId> = stored.voter_ids().collect();
+        let voters: SortedSet<BrokerId> = stored.voter_ids().collect();
         let nodes = stored.nodes().map(|(id, node)| Some((*id, member(node.endpoint.as_ref()?, voters.contains(id)))));
-        let nodes: BTreeMap<_, _> = nodes.collect::<Option<_>>()?;
+        let nodes: SortedMap<_, _> = nodes.collect::<Option<_>>()?;
         (!nodes.is_empty()).then(|| Self { log_id: *stored.log_id(), nodes })
     }
 
@@ -157,7 +155,7 @@ impl Members {
                 .directory_id
                 .map(|directory_id| MemberEndpoint { directory_id, address: member.address.clone() }),
         };
-        let nodes: BTreeMap<_, _> = self.nodes.iter().map(|(id, member)| (*id, node(member))).collect();
+        let nodes: SortedMap<_, _> = self.nodes.iter().map(|(id, member)| (*id, node(member))).collect();
         Membership::new(vec![self.voters().0], nodes).expect("there is a voter, and each voter is a node")
     }
 
@@ -241,7 +239,7 @@ impl Members {
     ///
     /// # Errors
     /// The controller is no observer, or is not ready, or the new voters could not commit the change.
-    pub fn with_voter(&self, key: ReplicaKey, ready: &BTreeSet<BrokerId>) -> Result<Self, VoterChangeError> {
+    pub fn with_voter(&self, key: ReplicaKey, ready: &SortedSet<BrokerId>) -> Result<Self, VoterChangeError> {
         self.check_new_voter(key)?;
         if self.get(key).is_none() || !ready.contains(&key.id) {
             return Err(VoterChangeError::Lagging(key));
@@ -253,7 +251,7 @@ impl Members {
     ///
     /// # Errors
     /// The controller is no voter, or the only one, or the remaining voters could not commit the change.
-    pub fn without_voter(&self, key: ReplicaKey, ready: &BTreeSet<BrokerId>) -> Result<Self, VoterChangeError> {
+    pub fn without_voter(&self, key: ReplicaKey, ready: &SortedSet<BrokerId>) -> Result<Self, VoterChangeError> {
         if !self.has_voter(key) {
             let voters = self.voter_keys().map(|voter| voter.to_string()).collect::<Vec<_>>().join(", ");
             return Err(VoterChangeError::NotFound { voter: key, voters });
@@ -266,7 +264,7 @@ impl Members {
 
     /// A change takes effect when it is appended, and cannot be undone without a majority of the new voters. Kafka
     /// accepts a change that leaves none, and its quorum then stops.
-    fn with_vote(&self, id: BrokerId, is_voter: bool, ready: &BTreeSet<BrokerId>) -> Result<Self, VoterChangeError> {
+    fn with_vote(&self, id: BrokerId, is_voter: bool, ready: &SortedSet<BrokerId>) -> Result<Self, VoterChangeError> {
         let mut next = self.clone();
         next.nodes.entry(id).and_modify(|member| member.is_voter = is_voter);
         let voters = next.voters();
@@ -302,7 +300,7 @@ pub(super) mod tests {
         Members::initial(&ids.iter().map(|id| (BrokerId(*id), endpoint(*id))).collect())
     }
 
-    fn ready(ids: &[i32]) -> BTreeSet<BrokerId> {
+    fn ready(ids: &[i32]) -> SortedSet<BrokerId> {
         ids.iter().copied().map(BrokerId).collect()
     }
 

@@ -11,9 +11,10 @@ use super::{
     members::Members,
     reconfiguration::JoinRequest,
 };
+use collections::SortedMap;
 use protocol::ids::BrokerId;
 use runtime::time::{self, Instant};
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// The interval at which a controller of a dynamic quorum checks its membership.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,7 +27,7 @@ struct MembershipChecks {
     /// Whether it has been a voter since it started. Only until then does it ask for a vote, so that a removal lasts.
     has_voted: bool,
     /// While it leads: when it first saw each observer.
-    observed_since: BTreeMap<BrokerId, Instant>,
+    observed_since: SortedMap<BrokerId, Instant>,
     /// The reason for which the quorum last refused it, which is logged once.
     refusal: Option<String>,
 }
@@ -141,7 +142,7 @@ impl Raft {
         {
             return Ok(());
         }
-        let mut survey = self.peers.survey(&BTreeMap::new()).await;
+        let mut survey = self.peers.survey(&SortedMap::new()).await;
         if survey.refusal.is_none() && !survey.statuses.values().any(admission::VoterStatus::is_leader) {
             // The responses may name members that this controller has never heard of.
             survey = self.peers.survey(&survey.statuses).await;

@@ -5,9 +5,9 @@
 
 use super::types::EncodedBytes;
 use bytes::Bytes;
+use collections::SortedMap;
 use protocol::{error_code::ErrorCode, ids::BrokerId, internal::RaftMessageType};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// The maximum size of a part in bytes. Heartbeats share the network link and wait behind at most one part.
 pub const PART_BYTES: usize = 64 << 10;
@@ -47,7 +47,7 @@ pub fn split(
 
 /// Buffers for partially received messages, at most one per sender.
 #[derive(Debug, Default)]
-pub struct Reassembly(BTreeMap<BrokerId, (u64, Vec<u8>)>);
+pub struct Reassembly(SortedMap<BrokerId, (u64, Vec<u8>)>);
 
 #[instrumentation::mutate]
 impl Reassembly {

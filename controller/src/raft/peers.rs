@@ -8,27 +8,25 @@ use super::{
     types::{RaftNode, RaftTypes},
     voter::LocalVoter,
 };
+use collections::{SortedMap, SortedSet};
 use futures_util::future::join_all;
 use openraft::RaftNetworkFactory;
 use protocol::{ids::BrokerId, internal::RaftMessageType};
 use runtime::sync::{Lock, LockRank};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// The links to the other controllers. Clones share them.
 #[derive(Clone)]
 pub struct Peers {
     options: PeerOptions,
     voter: Arc<LocalVoter>,
-    links: Arc<Lock<BTreeMap<BrokerId, Arc<Link>>>>,
+    links: Arc<Lock<SortedMap<BrokerId, Arc<Link>>>>,
 }
 
 /// The responses of the controllers at all known addresses.
 pub struct Survey {
     /// The status of each other controller that responded.
-    pub statuses: BTreeMap<BrokerId, VoterStatus>,
+    pub statuses: SortedMap<BrokerId, VoterStatus>,
     /// Whether a controller responded at every address.
     pub is_complete: bool,
     /// Why a controller has refused this one, if any has, such as for its cluster id or its password.
@@ -38,7 +36,7 @@ pub struct Survey {
 impl Peers {
     /// Creates the table. Connections are opened on first use.
     pub fn new(options: PeerOptions, voter: Arc<LocalVoter>) -> Self {
-        Self { options, voter, links: Arc::new(Lock::new(LockRank::RaftLinks, BTreeMap::new())) }
+        Self { options, voter, links: Arc::new(Lock::new(LockRank::RaftLinks, SortedMap::new())) }
     }
 
     fn link(&self, target: LinkTarget) -> Link {
@@ -46,7 +44,7 @@ impl Peers {
     }
 
     /// Returns the status of every other one of `members` that responds, including those that mismatch this one.
-    pub async fn statuses(&self, members: &Members) -> BTreeMap<BrokerId, VoterStatus> {
+    pub async fn statuses(&self, members: &Members) -> SortedMap<BrokerId, VoterStatus> {
         let others = members.nodes.iter().filter(|(id, _)| **id != self.options.node_id);
         let statuses = join_all(others.map(|(id, member)| async {
             let target = LinkTarget { id: *id, directory_id: member.directory_id, address: member.address.clone() };
@@ -60,14 +58,14 @@ impl Peers {
 
     /// Queries the bootstrap servers, and the members that this controller or the newest of `known` and of
     /// its callers lists.
-    pub async fn survey(&self, known: &BTreeMap<BrokerId, VoterStatus>) -> Survey {
+    pub async fn survey(&self, known: &SortedMap<BrokerId, VoterStatus>) -> Survey {
         let (own, members) = (self.voter.status(), self.voter.members());
         let caller = self.voter.caller().map(|caller| (caller.node_id, caller));
         let known = &caller.into_iter().chain(known.clone()).collect();
         let listed =
             members.nodes.iter().chain(admission::newest_members(&own, known).into_iter().flat_map(|it| &it.nodes));
         let listed = listed.filter(|(id, _)| **id != own.node_id).map(|(_, member)| &member.address);
-        let mut addresses: BTreeSet<&String> = listed.chain(self.voter.bootstrap_servers()).collect();
+        let mut addresses: SortedSet<&String> = listed.chain(self.voter.bootstrap_servers()).collect();
         addresses.remove(&self.voter.address());
         let responses = join_all(addresses.into_iter().map(|address| async {
             let target = LinkTarget { id: BrokerId::NONE, directory_id: None, address: address.clone() };

@@ -9,6 +9,7 @@ use super::{
     admission::VoterStatus,
     members::{Member, MemberEndpoint, Members, ReplicaKey, VoterChangeError},
 };
+use collections::{SortedMap, SortedSet};
 use openraft::{
     ChangeMembers, EntryPayload,
     errors::{ClientWriteError, RaftError},
@@ -17,10 +18,7 @@ use openraft::{
 use protocol::ids::BrokerId;
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// The interval at which a change checks what it waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -165,7 +163,7 @@ impl Raft {
     /// Commits the members that `rule` derives from the current ones and from those that are ready to vote.
     async fn change_voters(
         &self,
-        rule: impl FnOnce(&Members, &BTreeSet<BrokerId>) -> ChangeResult<Members>,
+        rule: impl FnOnce(&Members, &SortedSet<BrokerId>) -> ChangeResult<Members>,
     ) -> ChangeResult {
         let _change = self.change.lock().await;
         let members = self.settled_members().await?;
@@ -243,7 +241,7 @@ impl Raft {
             let status = statuses.get(id).filter(is_ready).filter(|status| status.supports_dynamic_quorum())?;
             Some((*id, MemberEndpoint { directory_id: status.key().directory_id, address: member.address.clone() }))
         };
-        let Some(voters) = members.nodes.iter().map(endpoint).collect::<Option<BTreeMap<_, _>>>() else {
+        let Some(voters) = members.nodes.iter().map(endpoint).collect::<Option<SortedMap<_, _>>>() else {
             return Ok(());
         };
         within(time::now() + CHANGE_TIMEOUT, self.append(&members, &Members::initial(&voters))).await?;

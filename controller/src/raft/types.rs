@@ -109,6 +109,7 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use collections::SortedMap;
     use openraft::{
         EntryPayload,
         raft::{
@@ -116,7 +117,6 @@ mod tests {
         },
     };
     use serde::de::DeserializeOwned;
-    use std::collections::BTreeMap;
 
     fn round_trip<T: Serialize + DeserializeOwned + fmt::Debug>(value: T) {
         let bytes = postcard::to_stdvec(&value).unwrap();
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn raft_messages_round_trip_through_postcard() {
         let vote = Vote::new(3, BrokerId(2));
-        let members = BTreeMap::from([1, 2, 3].map(|id| (BrokerId(id), RaftNode::default())));
+        let members = SortedMap::from([1, 2, 3].map(|id| (BrokerId(id), RaftNode::default())));
         let voters = members.keys().copied().collect();
         let membership = openraft::Membership::new(vec![voters], members).unwrap();
         let batch = MetadataBatch {

@@ -12,6 +12,7 @@ use super::{
     members::{Members, ReplicaKey},
     types::{LogId, RaftTypes, StoredMembership, Vote},
 };
+use collections::SortedMap;
 use openraft::metrics::RaftServerMetrics;
 use protocol::ids::BrokerId;
 use requests::address::is_loopback;
@@ -20,7 +21,6 @@ use runtime::{
     sync::{Lock, LockRank, ShutdownTrigger, shutdown, watch},
 };
 use std::{
-    collections::BTreeMap,
     io,
     sync::{
         Arc, OnceLock,
@@ -118,7 +118,7 @@ pub struct LocalVoter {
     /// Who leads the quorum, once Raft has started.
     pub leadership: OnceLock<LeadershipWatch>,
     /// The address that each member last gave as its own.
-    advertised: Lock<BTreeMap<ReplicaKey, String>>,
+    advertised: Lock<SortedMap<ReplicaKey, String>>,
     /// The latest status that a member of an existing dynamic quorum has sent while this controller had found none.
     caller: Lock<Option<VoterStatus>>,
     /// Limits the warning about a loopback address to one line.
@@ -131,7 +131,7 @@ pub struct LocalVoter {
     /// The Raft log.
     pub log: LogStore,
     applied: AppliedMetadata,
-    mismatches: Lock<BTreeMap<BrokerId, PeerMismatch>>,
+    mismatches: Lock<SortedMap<BrokerId, PeerMismatch>>,
     /// Limits the warning about a second quorum to one line.
     second_quorum_warning: std::sync::Once,
     /// The controller's current participation in the quorum.
@@ -182,7 +182,7 @@ impl LocalVoter {
             is_dynamic: AtomicBool::new(is_dynamic),
             server: OnceLock::new(),
             leadership: OnceLock::new(),
-            advertised: Lock::new(LockRank::Voter, BTreeMap::new()),
+            advertised: Lock::new(LockRank::Voter, SortedMap::new()),
             caller: Lock::new(LockRank::Voter, None),
             loopback_warning: std::sync::Once::new(),
             stored,
@@ -190,7 +190,7 @@ impl LocalVoter {
             disk: disk.clone(),
             log,
             applied,
-            mismatches: Lock::new(LockRank::Voter, BTreeMap::new()),
+            mismatches: Lock::new(LockRank::Voter, SortedMap::new()),
             second_quorum_warning: std::sync::Once::new(),
             participation: watch::channel(if is_voting { Participation::Voting } else { Participation::Discovering }).0,
             failure: watch::channel(None).0,

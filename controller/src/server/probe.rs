@@ -4,6 +4,7 @@
 //! whether to probe again.
 
 use crate::{ControllerConfig, control::ProbeResult, raft::applied::AppliedMetadata};
+use collections::SortedMap;
 use connection::{ClientError, Connection, ConnectionOptions};
 use futures_util::future::join_all;
 use metadata::image::BrokerImage;
@@ -18,7 +19,7 @@ use runtime::{
     time::{self, Instant},
 };
 use security::{ClientSecurity, SecurityConfigError};
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 /// If a broker is still unfenced this long after it refused a connection, it was alive when it refused.
 const FENCED_WITHIN: Duration = Duration::from_secs(2);
@@ -57,7 +58,7 @@ pub struct BrokerProber {
     /// The login to that listener. An error means that this node has none, and leaves failures to the session timeout.
     login: Result<Option<Arc<ClientSecurity>>, SecurityConfigError>,
     /// By registration.
-    reachability: Lock<BTreeMap<(BrokerId, BrokerEpoch), Reachability>>,
+    reachability: Lock<SortedMap<(BrokerId, BrokerEpoch), Reachability>>,
 }
 
 impl BrokerProber {
@@ -72,7 +73,7 @@ impl BrokerProber {
             request,
             login,
             inter_broker_listener: config.inter_broker_listener.clone(),
-            reachability: Lock::new(LockRank::BrokerProbes, BTreeMap::new()),
+            reachability: Lock::new(LockRank::BrokerProbes, SortedMap::new()),
         }
     }
 

@@ -3,6 +3,7 @@
 use crate::support::{
     CLUSTER, FakeBroker, RequestOutcome, connect, default_deadline, fetch_metadata, leader_reported_by,
 };
+use collections::SortedMap;
 use gregor_controller::{Controller, ControllerConfig, ControllerError, RaftStartError};
 use metadata::{config::Properties, image::Image, record::Record};
 use protocol::{
@@ -18,26 +19,26 @@ use runtime::{
     task,
     time::{self, Instant},
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tempfile::TempDir;
 
 fn disk_of(id: BrokerId, dir: &TempDir) -> Disk {
     Disk::real(dir.path().join(id.to_string())).unwrap()
 }
 
-fn config(id: BrokerId, voters: &BTreeMap<BrokerId, String>) -> ControllerConfig {
+fn config(id: BrokerId, voters: &SortedMap<BrokerId, String>) -> ControllerConfig {
     ControllerConfig::new(id, CLUSTER, "127.0.0.1:0", voters.clone(), Arc::new(Properties::new()))
 }
 
 /// Starts `count` controllers. Binds all listeners first to learn the voters' addresses.
-async fn start(count: i32, dir: &TempDir) -> (BTreeMap<BrokerId, String>, BTreeMap<BrokerId, Controller>) {
-    let mut listeners = BTreeMap::new();
+async fn start(count: i32, dir: &TempDir) -> (SortedMap<BrokerId, String>, SortedMap<BrokerId, Controller>) {
+    let mut listeners = SortedMap::new();
     for id in 1..=count {
         listeners.insert(BrokerId(id), Listener::bind("127.0.0.1:0").await.unwrap());
     }
-    let voters: BTreeMap<BrokerId, String> =
+    let voters: SortedMap<BrokerId, String> =
         listeners.iter().map(|(id, listener)| (*id, listener.local_address().to_string())).collect();
-    let mut controllers = BTreeMap::new();
+    let mut controllers = SortedMap::new();
     for (id, listener) in listeners {
         let controller = Controller::start_on(listener, config(id, &voters), disk_of(id, dir)).await.unwrap();
         controllers.insert(id, controller);
@@ -178,7 +179,7 @@ fn standby_controller_returns_not_controller_and_reports_leader() {
         eventually("DescribeCluster to return all voters and the leader", async || {
             active = leader_reported_by(&voters[&BrokerId(1)]).await;
             let response = connection.call(&DescribeClusterRequest::default().with_endpoint_type(2)).await.unwrap();
-            let described: BTreeMap<BrokerId, String> = response
+            let described: SortedMap<BrokerId, String> = response
                 .brokers
                 .iter()
                 .map(|controller| (controller.broker_id.into(), format!("{}:{}", controller.host, controller.port)))

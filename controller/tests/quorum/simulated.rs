@@ -2,6 +2,7 @@
 //! records.
 
 use crate::support::{CLUSTER, FakeBroker, RequestOutcome, connect, default_deadline, fetch_metadata};
+use collections::{SortedMap, SortedSet};
 use gregor_controller::{Controller, ControllerConfig, QuorumOptions, event::ControllerEvent};
 use metadata::config::Properties;
 use protocol::{
@@ -23,7 +24,6 @@ use runtime::{
 };
 use std::{
     any::Any,
-    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -32,11 +32,11 @@ use std::{
 #[derive(Default)]
 struct Ledger {
     /// The record at each offset, as first applied by any node.
-    committed: BTreeMap<MetadataOffset, Vec<u8>>,
+    committed: SortedMap<MetadataOffset, Vec<u8>>,
     /// The active controller of each term.
-    leaders: BTreeMap<u64, NodeId>,
+    leaders: SortedMap<u64, NodeId>,
     /// The next offset to apply, for each incarnation of each node.
-    next: BTreeMap<(NodeId, u32), MetadataOffset>,
+    next: SortedMap<(NodeId, u32), MetadataOffset>,
     snapshots: u64,
 }
 
@@ -68,12 +68,12 @@ impl Ledger {
     }
 }
 
-type Running = Arc<Mutex<BTreeMap<BrokerId, Arc<Controller>>>>;
+type Running = Arc<Mutex<SortedMap<BrokerId, Arc<Controller>>>>;
 
 struct SimulatedQuorum {
-    nodes: BTreeMap<BrokerId, NodeId>,
-    disks: BTreeMap<BrokerId, disk::SimDisk>,
-    voters: BTreeMap<BrokerId, String>,
+    nodes: SortedMap<BrokerId, NodeId>,
+    disks: SortedMap<BrokerId, disk::SimDisk>,
+    voters: SortedMap<BrokerId, String>,
     running: Running,
     /// Whether the test allows a controller to fail.
     may_fail: bool,
@@ -184,12 +184,12 @@ impl SimulatedQuorum {
 /// The client's history: the topics whose creation was acknowledged or has an unknown outcome.
 #[derive(Default)]
 struct ClientHistory {
-    created: BTreeSet<String>,
-    unknown: BTreeSet<String>,
+    created: SortedSet<String>,
+    unknown: SortedSet<String>,
 }
 
 /// Creates topics until the time `until`, and sends heartbeats to keep the broker unfenced.
-async fn create_topics(voters: BTreeMap<BrokerId, String>, history: Arc<Mutex<ClientHistory>>, until: time::Instant) {
+async fn create_topics(voters: SortedMap<BrokerId, String>, history: Arc<Mutex<ClientHistory>>, until: time::Instant) {
     let listener = Listener::bind("10.0.1.1:9092").await.unwrap();
     task::spawn("acceptor", async move {
         while let Ok((stream, _)) = listener.accept().await {

@@ -1,6 +1,7 @@
 //! A fake broker for controller tests: it registers, sends heartbeats and forwards client requests.
 
 use bytes::Bytes;
+use collections::SortedMap;
 use connection::{Connection, ConnectionOptions};
 use protocol::{
     error_code::ErrorCode,
@@ -20,7 +21,7 @@ use runtime::{
     rand,
     time::{self, Instant},
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 pub const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
 
@@ -37,7 +38,7 @@ pub struct FakeBroker {
     pub id: BrokerId,
     pub incarnation_id: IncarnationId,
     pub epoch: BrokerEpoch,
-    controllers: BTreeMap<BrokerId, String>,
+    controllers: SortedMap<BrokerId, String>,
     port: u16,
     host: String,
     active: Option<(BrokerId, Connection)>,
@@ -62,7 +63,7 @@ pub async fn leader_reported_by(address: &str) -> Option<BrokerId> {
 }
 
 impl FakeBroker {
-    pub fn new(id: i32, controllers: &BTreeMap<BrokerId, String>, host: &str, port: u16) -> Self {
+    pub fn new(id: i32, controllers: &SortedMap<BrokerId, String>, host: &str, port: u16) -> Self {
         Self {
             id: BrokerId(id),
             incarnation_id: IncarnationId(rand::uuid()),

@@ -17,11 +17,9 @@ use client::{
     cluster::{Cluster, ClusterOptions},
     consumer::{Consumer, ConsumerOptions},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// The timeout for fetching the first unread records to determine their age.
 const AGE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,15 +48,15 @@ impl ConsumerGroupService {
     }
 
     /// Returns the ids of all consumer groups.
-    pub async fn group_ids(&self) -> Result<BTreeSet<String>, ClientError> {
-        let listed = self.admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await?;
+    pub async fn group_ids(&self) -> Result<SortedSet<String>, ClientError> {
+        let listed = self.admin.list_groups(&SortedSet::new(), &SortedSet::new()).await?;
         Ok(listed.into_iter().filter(|group| group.is_consumer_group()).map(|group| group.group_id).collect())
     }
 
     /// Returns every partition of these topics, and whether it has a leader. Unknown topics are skipped.
-    async fn partitions_of(&self, topics: BTreeSet<&str>) -> Result<BTreeMap<PartitionName, bool>, ClientError> {
+    async fn partitions_of(&self, topics: SortedSet<&str>) -> Result<SortedMap<PartitionName, bool>, ClientError> {
         let topics: Vec<String> = topics.into_iter().map(String::from).collect();
-        let mut found = BTreeMap::new();
+        let mut found = SortedMap::new();
         // A broker would treat an empty list as a request for all topics.
         if topics.is_empty() {
             return Ok(found);

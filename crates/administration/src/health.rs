@@ -19,7 +19,8 @@ use client::{
     admin::{Admin, AdminResults, ConfigResource, PartitionDescription, TopicDescription},
     cluster::{Cluster, ClusterOptions},
 };
-use std::{collections::BTreeMap, net::IpAddr};
+use collections::SortedMap;
+use std::net::IpAddr;
 
 /// Where the bootstrap addresses come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,16 +82,16 @@ pub struct ClusterHealth {
     /// The result of connecting to each bootstrap address.
     pub bootstrap: Vec<Probe>,
     /// The result of connecting to the advertised address of each unfenced broker.
-    pub brokers: BTreeMap<BrokerId, Probe>,
+    pub brokers: SortedMap<BrokerId, Probe>,
     /// Whether there is an active controller.
     pub quorum: QuorumState,
     /// The topics in the scope.
-    pub topics: BTreeMap<String, TopicDescription>,
+    pub topics: SortedMap<String, TopicDescription>,
     /// The nodes, if the cluster is a local one.
     pub local: Option<LocalNodes>,
     origin: AddressOrigin,
     /// The `min.insync.replicas` of at least the topics that are under-replicated.
-    pub min_isr: BTreeMap<String, usize>,
+    pub min_isr: SortedMap<String, usize>,
     /// Why the topics could not be described.
     pub topics_error: Option<ClientError>,
 }
@@ -100,12 +101,12 @@ impl ClusterHealth {
     pub fn without_replies(local: Option<LocalNodes>) -> Self {
         Self {
             bootstrap: Vec::new(),
-            brokers: BTreeMap::new(),
+            brokers: SortedMap::new(),
             quorum: QuorumState::Unknown,
-            topics: BTreeMap::new(),
+            topics: SortedMap::new(),
             local,
             origin: AddressOrigin::CommandLine,
-            min_isr: BTreeMap::new(),
+            min_isr: SortedMap::new(),
             topics_error: None,
         }
     }
@@ -150,7 +151,7 @@ impl ClusterHealth {
     }
 
     /// Connects to the advertised addresses, except those that are also bootstrap addresses.
-    async fn probe_brokers(&mut self, advertised: &BTreeMap<BrokerId, String>, plan: &ProbePlan) {
+    async fn probe_brokers(&mut self, advertised: &SortedMap<BrokerId, String>, plan: &ProbePlan) {
         let is_new = |address: &&String| self.bootstrap.iter().all(|probe| probe.address != **address);
         let addresses: Vec<String> = advertised.values().filter(is_new).cloned().collect();
         let probes = plan.run(&addresses, self.local.as_ref(), |_| false).await;

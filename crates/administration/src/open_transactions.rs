@@ -8,16 +8,14 @@ use client::{
     ClientError, PartitionName,
     admin::{Admin, ProducerDescription, TransactionDescription, TransactionFilter},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, Offset, PartitionIndex, ProducerId},
     transaction::TRANSACTION_STATE_TOPIC,
 };
 use runtime::time;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::fmt;
 
 /// The maximum number of partitions in one DescribeProducers request.
 const PARTITIONS_PER_REQUEST: usize = 500;
@@ -178,9 +176,9 @@ pub async fn diagnose(admin: &Admin, open: Vec<OpenTransaction>) -> Result<Vec<D
         |open: OpenTransaction| Diagnosis { transactional_id: ids.get(&open.state.producer.id).cloned(), open };
     let mut diagnoses: Vec<Diagnosis> = open.into_iter().map(diagnose).collect();
     let suspects = diagnoses.iter().filter(|one| one.owner().is_none()).map(|one| one.open.partition.clone());
-    let still_open = find(admin, &Vec::from_iter(suspects.collect::<BTreeSet<_>>()), None).await?;
+    let still_open = find(admin, &Vec::from_iter(suspects.collect::<SortedSet<_>>()), None).await?;
     let key = |open: &OpenTransaction| (open.partition.clone(), open.start_offset, open.state.producer);
-    let still_open: BTreeSet<_> = still_open.iter().map(key).collect();
+    let still_open: SortedSet<_> = still_open.iter().map(key).collect();
     diagnoses.retain(|one| one.owner().is_some() || still_open.contains(&key(&one.open)));
     let is_any_hanging = diagnoses.iter().any(|one| one.owner().is_none());
     if is_any_hanging && (epochs.is_none() || epochs != admin.coordinator_epochs().await?) {
@@ -192,10 +190,10 @@ pub async fn diagnose(admin: &Admin, open: Vec<OpenTransaction>) -> Result<Vec<D
 /// Returns the transactional id of each producer that has one.
 async fn transactional_ids(
     admin: &Admin,
-    producer_ids: BTreeSet<ProducerId>,
-) -> Result<BTreeMap<ProducerId, (String, TransactionDescription)>, TransactionLookupError> {
+    producer_ids: SortedSet<ProducerId>,
+) -> Result<SortedMap<ProducerId, (String, TransactionDescription)>, TransactionLookupError> {
     let listed = admin.list_transactions(&TransactionFilter { producer_ids, ..TransactionFilter::default() }).await?;
-    let mut ids = BTreeMap::new();
+    let mut ids = SortedMap::new();
     for (id, outcome) in admin.describe_transactions(&listed.keys().cloned().collect()).await {
         match outcome {
             // A fenced broker lists nothing, but may still take itself for the coordinator.
@@ -247,7 +245,7 @@ mod tests {
                 state: state.to_owned(),
                 timeout_ms: 1,
                 start: None,
-                partitions: BTreeSet::from([partition(index)]),
+                partitions: SortedSet::from([partition(index)]),
             })
         };
         assert!(belongs("Ongoing", 4, 0) && belongs("PrepareCommit", 4, 0) && belongs("PrepareCommit", 5, 0));

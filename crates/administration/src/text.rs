@@ -1,11 +1,11 @@
 //! Pure. Brokers and sizes, as messages name them.
 
 use client::BrokerId;
+use collections::SortedSet;
 use protocol::wording::comma_list;
-use std::collections::BTreeSet;
 
 /// Returns `broker 4` or `brokers 4,5`.
-pub fn brokers_named(ids: &BTreeSet<BrokerId>) -> String {
+pub fn brokers_named(ids: &SortedSet<BrokerId>) -> String {
     format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, comma_list(&Vec::from_iter(ids)))
 }
 

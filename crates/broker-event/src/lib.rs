@@ -10,11 +10,12 @@ pub use directories::DirectoryAction;
 pub use offsets::OffsetsAction;
 pub use transaction_coordinator::TransactionEvent;
 
+use collections::SortedSet;
 use protocol::ids::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, ProducerId, TopicPartition,
 };
 use runtime::observe::{Digest, Event};
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 /// A state change or an action of a broker.
 #[derive(Clone, Debug)]
@@ -54,7 +55,7 @@ pub enum ReplicaEvent {
         /// The partition epoch at the transition.
         partition_epoch: PartitionEpoch,
         /// The committed ISR.
-        isr: BTreeSet<BrokerId>,
+        isr: SortedSet<BrokerId>,
         /// The log end offset when the replica became the leader.
         leader_epoch_start_offset: Offset,
         /// The producer state at the log end offset.
@@ -88,9 +89,9 @@ pub enum ReplicaEvent {
         /// The replica's log end offset at that moment.
         log_end_offset: Offset,
         /// The committed ISR as known to this replica (empty on a follower).
-        isr: BTreeSet<BrokerId>,
+        isr: SortedSet<BrokerId>,
         /// The maximal ISR (empty on a follower).
-        maximal_isr: BTreeSet<BrokerId>,
+        maximal_isr: SortedSet<BrokerId>,
         /// `min(min.insync.replicas, replicas)`.
         effective_min_isr: usize,
     },
@@ -114,9 +115,9 @@ pub enum ReplicaEvent {
         /// The current leader epoch.
         leader_epoch: LeaderEpoch,
         /// The committed ISR.
-        isr: BTreeSet<BrokerId>,
+        isr: SortedSet<BrokerId>,
         /// The complete ISR that the leader requests, not only the change.
-        proposed: BTreeSet<BrokerId>,
+        proposed: SortedSet<BrokerId>,
     },
     /// The leader learned that an ISR change is committed.
     IsrCommitted {
@@ -127,7 +128,7 @@ pub enum ReplicaEvent {
         /// The partition epoch of the new ISR.
         partition_epoch: PartitionEpoch,
         /// The new committed ISR.
-        isr: BTreeSet<BrokerId>,
+        isr: SortedSet<BrokerId>,
     },
     /// A produce with acks=all started to wait for the high watermark.
     ProduceDelayed {
@@ -389,7 +390,7 @@ fn group_records(into: &mut Digest, base_offset: Offset, records: &[groups::reco
     }
 }
 
-fn brokers(into: &mut Digest, brokers: &BTreeSet<BrokerId>) {
+fn brokers(into: &mut Digest, brokers: &SortedSet<BrokerId>) {
     into.u64(brokers.len() as u64);
     brokers.iter().for_each(|broker| into.i64(i64::from(broker.0)));
 }

@@ -5,8 +5,9 @@
 
 pub mod requests;
 
+use collections::SortedSet;
 use protocol::acl::{AclBinding, AclOperation, AclPermission, CLUSTER_NAME, PatternType, ResourceType};
-use std::{collections::BTreeSet, net::IpAddr};
+use std::net::IpAddr;
 
 /// The super user that creates the topics, runs the admin workloads, and reads all records at the end.
 pub const ADMIN: &str = "admin";
@@ -38,9 +39,9 @@ pub fn on_cluster(operation: AclOperation) -> Permission<'static> {
 #[derive(Clone, Debug, Default)]
 pub struct AccessRules {
     /// Every ACL that has been created and not deleted.
-    pub acls: BTreeSet<AclBinding>,
+    pub acls: SortedSet<AclBinding>,
     /// The names of the users with a SCRAM credential.
-    pub scram_users: BTreeSet<String>,
+    pub scram_users: SortedSet<String>,
     /// `allow.everyone.if.no.acl.found`
     pub allows_unprotected: bool,
 }

@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn invariants_have_distinct_names_and_a_description() {
         let names = all().into_iter().filter(|it| !it.name.is_empty() && !it.description.is_empty()).map(|it| it.name);
-        assert_eq!(names.collect::<std::collections::BTreeSet<_>>().len(), all().len());
+        assert_eq!(names.collect::<collections::SortedSet<_>>().len(), all().len());
     }
 
     #[test]

@@ -3,13 +3,11 @@
 //!
 //! All invariants share one ledger, so that each event is applied once.
 
-use crate::{
-    event::{
-        Budget, ClusterEvent, DiskChange, NamedPartition, PartitionName,
-        observed::{AnyEvent, ObservedEvent},
-    },
-    ledger::sorted_map::SortedMap,
+use crate::event::{
+    Budget, ClusterEvent, DiskChange, NamedPartition, PartitionName,
+    observed::{AnyEvent, ObservedEvent},
 };
+use collections::{SortedMap, SortedSet};
 use history::transactions::TransactionHistory;
 use metadata::{
     config::Properties,
@@ -21,10 +19,7 @@ use protocol::ids::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataOffset, Offset, PartitionIndex, TopicId, TopicPartition,
 };
 use scenario::AdminOperation;
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::cell::RefCell;
 
 mod access;
 mod agreement;
@@ -50,7 +45,6 @@ mod replicas;
 mod sent;
 mod sessions;
 mod setup;
-pub mod sorted_map;
 mod transactions;
 
 pub use access::{AccessHistory, SentRequest};
@@ -86,11 +80,11 @@ pub struct Replica {
     /// The leader epoch, while this replica is the leader.
     pub leading: Option<LeaderEpoch>,
     /// The leader's view of the committed ISR, while this replica is the leader.
-    pub isr: BTreeSet<BrokerId>,
+    pub isr: SortedSet<BrokerId>,
     /// The maximal ISR in the replica's latest high watermark event.
-    pub maximal_isr: BTreeSet<BrokerId>,
+    pub maximal_isr: SortedSet<BrokerId>,
     /// The broker epoch in each follower's latest fetch, while this replica is the leader.
-    pub follower_epochs: BTreeMap<BrokerId, BrokerEpoch>,
+    pub follower_epochs: SortedMap<BrokerId, BrokerEpoch>,
     /// A truncation that may not be durable: its target offset, and the previous log end offset.
     pub unsynced_truncation: Option<(Offset, Offset)>,
     /// The batches that this truncation removed. They reappear if the removal of their segments is not durable.
@@ -108,7 +102,7 @@ pub struct Replica {
     /// The base offsets of the corrupt batches in those gaps, which the ledger no longer tracks as corruption.
     pub found_corrupt: Vec<Offset>,
     /// The CRCs of the batches in a missing range. The log keeps valid batches between two corrupt ones of a segment.
-    pub missing_crcs: BTreeMap<Offset, u32>,
+    pub missing_crcs: SortedMap<Offset, u32>,
     /// The batches that the log recovery in progress has scanned.
     recovered: Vec<Batch>,
     /// The offset up to which the log is known to match the committed log.
@@ -131,13 +125,13 @@ pub struct Node {
     /// The offset of the next metadata record to apply.
     applied: MetadataOffset,
     /// The replicas that the node hosts.
-    pub replicas: BTreeMap<TopicPartition, Replica>,
+    pub replicas: SortedMap<TopicPartition, Replica>,
     /// The replicas that the node has deleted.
-    deleted: BTreeMap<TopicPartition, Replica>,
+    deleted: SortedMap<TopicPartition, Replica>,
     /// The logs that are not in use, but which a start may find in another log directory.
-    pub second_logs: BTreeMap<TopicPartition, Replica>,
+    pub second_logs: SortedMap<TopicPartition, Replica>,
     /// The replicas in the latest backup of the node's disks.
-    backup: BTreeMap<TopicPartition, Replica>,
+    backup: SortedMap<TopicPartition, Replica>,
     /// The id of the fault that keeps one of the node's log directories away.
     directory_fault: Option<u32>,
 }
@@ -157,62 +151,62 @@ pub struct Ledger {
     /// The fault budget of this run.
     pub budget: Budget,
     /// The server properties that the scenario sets on any node.
-    pub server_properties: BTreeSet<String>,
+    pub server_properties: SortedSet<String>,
     /// The server properties of each controller, which decide whether it elects leaders uncleanly.
     pub controller_properties: Vec<Properties>,
     /// How much longer than with short timeouts a client may have to wait for a failover, in nanoseconds.
     pub failover_allowance: u64,
     /// The partitions that have been exposed at any time.
-    unguaranteed: BTreeSet<TopicPartition>,
+    unguaranteed: SortedSet<TopicPartition>,
     /// The partitions that may lose committed records now.
-    exposed: BTreeSet<TopicPartition>,
+    exposed: SortedSet<TopicPartition>,
     /// The committed batches that each partition has lost.
-    losses: BTreeMap<TopicPartition, losses::PartitionLoss>,
+    losses: SortedMap<TopicPartition, losses::PartitionLoss>,
     /// The partition from whose committed log the latest event removed batches.
     pub newly_lost: Option<TopicPartition>,
     /// How often each exemption has applied.
-    exemptions: RefCell<BTreeMap<Exemption, u64>>,
+    exemptions: RefCell<SortedMap<Exemption, u64>>,
     /// The settings that the clocks of each node have had.
-    clocks: BTreeMap<BrokerId, Vec<clocks::ClockSetting>>,
+    clocks: SortedMap<BrokerId, Vec<clocks::ClockSetting>>,
     /// The lowest retention limits that any broker has for topics without their own: milliseconds and bytes.
     pub default_retention: (Option<u64>, Option<u64>),
     /// The virtual time of the latest event, in nanoseconds.
     pub now: u64,
     /// The lowest `min.insync.replicas` ever configured for each topic that was created with that config.
-    pub lowest_configured_min_isr: BTreeMap<TopicId, usize>,
+    pub lowest_configured_min_isr: SortedMap<TopicId, usize>,
     /// The lowest replication factor that each partition has had.
-    lowest_replica_count: BTreeMap<TopicPartition, usize>,
+    lowest_replica_count: SortedMap<TopicPartition, usize>,
     /// The partitions for which an operator requested, or the configuration permits, an unclean election, until
     /// they are no longer exposed. Each has the time of the request.
-    unclean_requests: BTreeMap<TopicPartition, u64>,
+    unclean_requests: SortedMap<TopicPartition, u64>,
     /// The topics that also receive untagged records, or `None` if a program under test may write to any topic.
-    pub untagged_topics: Option<BTreeSet<String>>,
+    pub untagged_topics: Option<SortedSet<String>>,
     /// The nodes, by id.
-    pub nodes: BTreeMap<BrokerId, Node>,
+    pub nodes: SortedMap<BrokerId, Node>,
     /// The committed log of each partition.
-    pub committed: BTreeMap<TopicPartition, CommittedLog>,
+    pub committed: SortedMap<TopicPartition, CommittedLog>,
     /// The cluster metadata, up to the latest record that any node has applied.
     pub image: Image,
     /// Recent metadata images by next offset, for comparison with snapshots.
-    images: BTreeMap<MetadataOffset, Image>,
+    images: SortedMap<MetadataOffset, Image>,
     /// What the restores of the quorum have rolled back, or `None` if there was none.
     rollback: Option<quorum::Rollback>,
     /// The controllers that have not caught up since they lost their disks or the voters changed, and those that a
     /// dynamic quorum has removed.
-    pub catching_up: BTreeSet<BrokerId>,
+    pub catching_up: SortedSet<BrokerId>,
     /// The latest voters that a dynamic quorum has committed, with the index of their Raft entry.
-    committed_voters: Option<(u64, BTreeSet<BrokerId>)>,
+    committed_voters: Option<(u64, SortedSet<BrokerId>)>,
     /// The number of faults started, by kind.
-    pub faults: BTreeMap<&'static str, u64>,
+    pub faults: SortedMap<&'static str, u64>,
     /// For each topic, the number of times that the leadership of a partition moved to a different broker.
-    pub leader_changes: BTreeMap<TopicId, u64>,
-    last_leader: BTreeMap<TopicPartition, BrokerId>,
+    pub leader_changes: SortedMap<TopicId, u64>,
+    last_leader: SortedMap<TopicPartition, BrokerId>,
     /// `min(min.insync.replicas, replicas)` of each partition, as last reported by its leader.
-    pub min_isr: BTreeMap<TopicPartition, usize>,
+    pub min_isr: SortedMap<TopicPartition, usize>,
     /// The lowest value that `min_isr` has had. It bounds the durability guarantee of acknowledged records.
-    lowest_min_isr: BTreeMap<TopicPartition, usize>,
+    lowest_min_isr: SortedMap<TopicPartition, usize>,
     /// The highest log start offset that any replica of each partition has advanced to.
-    pub deleted: BTreeMap<TopicPartition, Offset>,
+    pub deleted: SortedMap<TopicPartition, Offset>,
     /// The batches that the latest event committed, each with its partition.
     pub newly_committed: Vec<(TopicPartition, Batch)>,
     /// The client history of every produced record.
@@ -222,7 +216,7 @@ pub struct Ledger {
     /// For each of their anomalies, whether a loss of data explains it.
     excused_anomalies: Vec<bool>,
     /// The CRC of the first batch that any replica appended, by partition, leader epoch and base offset.
-    written_crcs: BTreeMap<TopicPartition, SortedMap<(LeaderEpoch, Offset), u32>>,
+    written_crcs: SortedMap<TopicPartition, SortedMap<(LeaderEpoch, Offset), u32>>,
     /// The records that group coordinators wrote.
     pub groups: GroupLogs,
     /// The records that transaction coordinators wrote.
@@ -236,13 +230,13 @@ pub struct Ledger {
     /// The records that group members have read.
     reads: GroupReads,
     /// The ids of all topics that have had each name.
-    names: BTreeMap<String, Vec<TopicId>>,
+    names: SortedMap<String, Vec<TopicId>>,
     /// The changes that log compaction made to each partition.
-    cleaned: BTreeMap<TopicPartition, CompactionHistory>,
+    cleaned: SortedMap<TopicPartition, CompactionHistory>,
     /// The replicas with injected corruption, until they are re-replicated.
-    corruption: BTreeMap<(BrokerId, TopicPartition), budget::ReplicaCorruption>,
+    corruption: SortedMap<(BrokerId, TopicPartition), budget::ReplicaCorruption>,
     /// The next metadata offset of each node, as a controller (`true`) and as a broker (`false`).
-    metadata: BTreeMap<(BrokerId, bool), MetadataOffset>,
+    metadata: SortedMap<(BrokerId, bool), MetadataOffset>,
     /// The metadata record that the latest event was the first to apply, with the image before it.
     pub new_record: Option<(MetadataOffset, Record, Image)>,
 }

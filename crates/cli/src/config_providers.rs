@@ -6,13 +6,14 @@
 //! its files. Kafka leaves a placeholder without a value as it is, so that it becomes the password; here it is an error.
 //! No error contains what a provider has read.
 
+use collections::SortedMap;
 use metadata::config::{
     ProvidedValue,
     file::{self, split_list},
     keys::{self, ConfigScope},
 };
 use regex::Regex;
-use std::{collections::BTreeMap, path::Path};
+use std::path::Path;
 
 /// The key that lists the providers' names, and the prefix of their settings.
 const PROVIDERS: &str = "config.providers";
@@ -41,7 +42,7 @@ pub fn expand_client(pairs: &[(String, String)]) -> Result<Vec<(String, String)>
 /// The providers that a configuration declares.
 pub struct ConfigProviders<'a> {
     /// All keys of the configuration, with their values as written.
-    written: BTreeMap<&'a str, &'a str>,
+    written: SortedMap<&'a str, &'a str>,
     placeholder: Regex,
 }
 

@@ -2,9 +2,9 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
 
+use collections::SortedMap;
 use metadata::config::keys::{self, ConfigScope, KeyTreatment};
 use std::{
-    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
 };
@@ -40,8 +40,8 @@ fn root() -> PathBuf {
 }
 
 /// Returns the source files of [`READERS`] without their tests, keyed by path.
-fn sources() -> BTreeMap<String, String> {
-    let mut found = BTreeMap::new();
+fn sources() -> SortedMap<String, String> {
+    let mut found = SortedMap::new();
     let mut folders: Vec<PathBuf> = READERS.iter().map(|name| root().join(name).join("src")).collect();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a source folder is readable") {

@@ -6,18 +6,19 @@
 use super::{BrokerIdentity, ConnectionOptions, injected, sasl};
 use crate::error::{ClientError, CloseCause};
 use bytes::{Bytes, BytesMut};
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::frame::{FrameReader, decode_response, encode_request, response_correlation_id};
 use protocol::internal::BrokerAuthenticateRequest;
 use protocol::messages::{ApiVersionsRequest, Request, StrBytes, VersionRange};
 use runtime::{hold::HoldPoint, net::Stream, time};
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{io, time::Duration};
 
 /// The latest version of ApiVersions that this client and `kafka-protocol` support.
 const LATEST_VERSION: i16 = 4;
 
 /// The version range that the peer supports, by API key.
-pub(super) type PeerVersions = BTreeMap<i16, VersionRange>;
+pub(super) type PeerVersions = SortedMap<i16, VersionRange>;
 
 /// A new connection, and the bytes that were read past the last frame.
 pub(super) struct RawConnection<'a> {

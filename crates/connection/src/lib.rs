@@ -21,6 +21,7 @@ pub use options::{BrokerIdentity, ConnectionOptions};
 pub use pending::{PendingResponse, PendingWrite};
 
 use bytes::{Bytes, BytesMut};
+use collections::SortedMap;
 use handshake::{PeerVersions, RawConnection};
 use outgoing::{RequestFrame, SendQueue, WriteStep};
 use pending::InFlightCall;
@@ -31,7 +32,6 @@ use runtime::hold::{HoldPoint, injected_delay};
 use runtime::net::{BodySlice, ReadHalf, WriteHalf};
 use runtime::sync::{Lock, LockRank, Notify, oneshot};
 use runtime::{task, time};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -67,9 +67,9 @@ struct State {
     outgoing: SendQueue<WriteHalf>,
     /// The API key and the waiting caller of each in-flight request, by correlation id. A one-way request is in flight
     /// until it is written, and its caller then receives an empty frame.
-    waiting: BTreeMap<i32, (i16, oneshot::Sender<Result<Bytes, ClientError>>)>,
+    waiting: SortedMap<i32, (i16, oneshot::Sender<Result<Bytes, ClientError>>)>,
     /// Sent requests that the caller abandoned, each with the deadline after which the peer is unresponsive.
-    abandoned: BTreeMap<i32, time::Instant>,
+    abandoned: SortedMap<i32, time::Instant>,
     /// The correlation id of the next request.
     correlation_next: i32,
     /// The end of the latest throttle time, before which the peer handles no request.
@@ -98,8 +98,8 @@ impl Connection {
                 LockRank::Connection,
                 State {
                     outgoing: SendQueue::new(write),
-                    waiting: BTreeMap::new(),
-                    abandoned: BTreeMap::new(),
+                    waiting: SortedMap::new(),
+                    abandoned: SortedMap::new(),
                     correlation_next: correlation_next.max(2),
                     throttled_until: None,
                     closed: None,

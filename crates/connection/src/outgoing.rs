@@ -3,7 +3,8 @@
 //! The queue holds the write half while it is idle. A writer takes the write half, drains the queue and returns it.
 
 use bytes::Bytes;
-use std::collections::{BTreeSet, VecDeque};
+use collections::SortedSet;
+use std::collections::VecDeque;
 
 /// The maximum bytes per write, unless a single frame is larger. Frames that are being written can no longer be
 /// cancelled.
@@ -100,7 +101,7 @@ impl<W> SendQueue<W> {
     }
 
     /// Closes the queue. Returns the correlation ids of the unsent requests, and the write half if no writer is active.
-    pub(super) fn close(&mut self) -> (BTreeSet<i32>, Option<W>) {
+    pub(super) fn close(&mut self) -> (SortedSet<i32>, Option<W>) {
         self.closed = true;
         self.release();
         (self.queue.drain(..).map(|frame| frame.correlation_id).collect(), self.writer.take())
@@ -170,7 +171,7 @@ mod tests {
         outgoing.push(frame(2));
         assert!(outgoing.remove(1));
         assert!(!outgoing.remove(1));
-        assert_eq!(outgoing.close(), (BTreeSet::from([2]), Some(())));
+        assert_eq!(outgoing.close(), (SortedSet::from([2]), Some(())));
         assert!(!outgoing.remove(2));
     }
 
@@ -179,7 +180,7 @@ mod tests {
         let mut outgoing = SendQueue::new("the writer");
         outgoing.push(frame(1));
         let writer = outgoing.start_writing().expect("no writer is active");
-        assert_eq!(outgoing.close(), (BTreeSet::from([1]), None));
+        assert_eq!(outgoing.close(), (SortedSet::from([1]), None));
         assert_eq!(outgoing.next_step(writer), WriteStep::Closed("the writer"));
     }
 }

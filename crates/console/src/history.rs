@@ -8,8 +8,9 @@ use crate::{
 };
 use administration::health::NodeState;
 use client::{BrokerId, LeaderEpoch, PartitionName, TopicId, admin::GroupDescription};
+use collections::SortedMap;
 use protocol::wording::counted;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// How far the history reaches back.
 pub(crate) const WINDOW_MS: i64 = 600_000;
@@ -26,16 +27,16 @@ pub(crate) type TimeSeries<T> = VecDeque<(i64, T)>;
 pub(crate) struct ClusterHistory {
     /// The time of the first sample; 0 before it.
     pub(crate) started_at: i64,
-    pub(crate) partitions: BTreeMap<PartitionName, PartitionHistory>,
+    pub(crate) partitions: SortedMap<PartitionName, PartitionHistory>,
     /// In the order in which they began.
     pub(crate) faults: Vec<FaultPeriod>,
     pub(crate) events: TimeSeries<(EventSubject, String)>,
     /// The records per second that all topics but the internal ones gain.
     pub(crate) produced: TimeSeries<f64>,
     /// The lag of each group.
-    pub(crate) lags: BTreeMap<String, TimeSeries<i64>>,
+    pub(crate) lags: SortedMap<String, TimeSeries<i64>>,
     /// For each node, the time before which samples do not show what the console did to it.
-    acted_until: BTreeMap<i32, i64>,
+    acted_until: SortedMap<i32, i64>,
 }
 
 /// The changes of one partition. The first of each series may be older than the window.
@@ -293,7 +294,8 @@ mod tests {
     #[test]
     fn trend_ignores_rise_between_commits() {
         let trend = |lag: fn(i64) -> i64| {
-            let lags = BTreeMap::from([("g".to_owned(), (0..60).map(|second| (second * 1000, lag(second))).collect())]);
+            let lags =
+                SortedMap::from([("g".to_owned(), (0..60).map(|second| (second * 1000, lag(second))).collect())]);
             ClusterHistory { lags, ..ClusterHistory::default() }.trend("g").unwrap()
         };
         assert_eq!(trend(|second| second % 5 * 100), LagTrend::Steady);

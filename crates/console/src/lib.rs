@@ -23,6 +23,7 @@ mod what_if;
 
 use administration::health::{AddressOrigin, LocalNodes, ProbePlan, QuorumState};
 use client::ClusterOptions;
+use collections::SortedMap;
 use futures_util::future::BoxFuture;
 use runtime::{
     net::Listener,
@@ -30,7 +31,7 @@ use runtime::{
     task,
 };
 use scenario::ClusterSpec;
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{io, sync::Arc};
 
 /// The port of the console of a cluster at Kafka's default port.
 pub const DEFAULT_PORT: u16 = 9642;
@@ -71,7 +72,7 @@ pub struct LocalObservation {
     /// The quorum, as the controllers themselves report it.
     pub quorum: QuorumState,
     /// The rack of each node that has one.
-    pub racks: BTreeMap<i32, String>,
+    pub racks: SortedMap<i32, String>,
     /// The absolute path of the cluster's directory.
     pub directory: String,
     /// Whether nodes can be isolated.

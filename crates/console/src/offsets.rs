@@ -5,20 +5,20 @@
 use crate::snapshot::ClusterSnapshot;
 use administration::health::ProbePlan;
 use client::{ClientError, IsolationLevel, Offset, PartitionIndex, PartitionName, WallMillis};
+use collections::SortedMap;
 use futures_util::future::join_all;
 use protocol::messages::{
     ListOffsetsRequest, WireBrokerId,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     topic_name,
 };
-use std::collections::BTreeMap;
 
 /// The timestamps that stand for the log start offset and for the end.
 pub(crate) const EARLIEST: WallMillis = WallMillis(-2);
 pub(crate) const LATEST: WallMillis = WallMillis(-1);
 
 /// For each partition its offset, `None` if no record has such a time, or why the lookup failed.
-pub(crate) type ListedOffsets = BTreeMap<PartitionName, Result<Option<Offset>, String>>;
+pub(crate) type ListedOffsets = SortedMap<PartitionName, Result<Option<Offset>, String>>;
 
 /// Looks up the first offset at or after `time`. The partitions of a topic must be adjacent.
 pub(crate) async fn list(
@@ -28,7 +28,7 @@ pub(crate) async fn list(
     time: WallMillis,
     isolation: IsolationLevel,
 ) -> ListedOffsets {
-    let (mut listed, mut by_leader) = (ListedOffsets::new(), BTreeMap::<&str, Vec<&PartitionName>>::new());
+    let (mut listed, mut by_leader) = (ListedOffsets::new(), SortedMap::<&str, Vec<&PartitionName>>::new());
     for tp in partitions {
         match cluster.leader_address(tp) {
             Ok(address) => by_leader.entry(address).or_default().push(tp),

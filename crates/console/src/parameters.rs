@@ -7,14 +7,15 @@ use axum::{
     extract::{FromRequest, Request},
     http::StatusCode,
 };
-use std::{collections::BTreeMap, str::FromStr};
+use collections::SortedMap;
+use std::str::FromStr;
 
 /// Enough for a record of 1 MiB in which every byte is escaped.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
 /// The fields of a request's query and of its body.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Parameters(BTreeMap<String, String>);
+pub(crate) struct Parameters(SortedMap<String, String>);
 
 impl Parameters {
     pub(crate) fn parse(encoded: &[u8]) -> Self {
@@ -40,7 +41,7 @@ impl Parameters {
 
     /// Returns the URL of `path` with these fields, of which some are replaced. Omits the empty ones.
     pub(crate) fn url(&self, path: &str, changes: &[(&str, &str)]) -> String {
-        let mut fields: BTreeMap<&str, &str> = self.0.iter().map(|(name, value)| (&**name, &**value)).collect();
+        let mut fields: SortedMap<&str, &str> = self.0.iter().map(|(name, value)| (&**name, &**value)).collect();
         fields.extend(changes.iter().copied());
         // A link must not ask for what only the script's refresh gets.
         fields.retain(|name, value| !value.is_empty() && *name != "refresh");

@@ -22,6 +22,7 @@ use crate::{
 use administration::{health::ProbePlan, records::RecordFilter};
 use bytes::{Buf, Bytes};
 use client::{ClientError, Compression, ConsumerRecord, ErrorCode, IsolationLevel, Offset, PartitionName, TopicId};
+use collections::{SortedMap, SortedSet};
 use futures_util::future::join_all;
 use notices::ScanNotices;
 use protocol::{
@@ -38,12 +39,7 @@ use runtime::{
     task,
     time::{self, Instant},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    ops::Range,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a partition may fail, as during an election, before it gets a notice. A live tail keeps trying afterwards.
@@ -106,7 +102,7 @@ pub(crate) struct Scan {
     filter: Option<RecordFilter>,
     /// What the search covers, and its partitions in the snapshot of that time.
     scope: SearchScope,
-    known: BTreeSet<PartitionName>,
+    known: SortedSet<PartitionName>,
     scoped_at: i64,
     cursors: Vec<Cursor>,
     yielded_at: Instant,
@@ -282,7 +278,7 @@ impl Scan {
         let cluster = self.monitor.cluster();
         self.add_new_partitions(&cluster);
         let count = self.cursors.len();
-        let mut by_leader: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        let mut by_leader: SortedMap<&str, Vec<usize>> = SortedMap::new();
         self.round += 1;
         for index in (self.round..self.round + count).map(|index| index % count) {
             self.cursors[index].turn();
@@ -328,7 +324,7 @@ impl Scan {
     }
 
     fn receive(&mut self, led: &[usize], response: FetchResponse) {
-        let mut results = BTreeMap::new();
+        let mut results = SortedMap::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let tp = PartitionName::new(&topic.topic, data.partition_index.into());

@@ -9,7 +9,8 @@ use client::{
     BrokerId, Offset, PartitionName, TopicId,
     admin::{GroupDescription, PartitionDescription},
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use collections::SortedMap;
+use std::{sync::Arc, time::Duration};
 
 /// The nodes and the topics.
 #[derive(Clone, Debug, Default)]
@@ -23,9 +24,9 @@ pub(crate) struct ClusterSnapshot {
     pub(crate) severity: Option<Severity>,
     /// Without those of partitions, which have their own state and reason.
     pub(crate) problems: Vec<Problem>,
-    pub(crate) nodes: BTreeMap<i32, NodeStatus>,
+    pub(crate) nodes: SortedMap<i32, NodeStatus>,
     pub(crate) active_controller: Option<i32>,
-    pub(crate) topics: Arc<BTreeMap<Arc<str>, TopicStatus>>,
+    pub(crate) topics: Arc<SortedMap<Arc<str>, TopicStatus>>,
     /// Why the sizes of the logs are unknown.
     pub(crate) size_error: Option<String>,
     pub(crate) local: Option<LocalObservation>,
@@ -92,7 +93,7 @@ pub(crate) struct PartitionStatus {
     /// The high watermark.
     pub(crate) end: Option<Offset>,
     /// The size of each replica's log, in bytes.
-    pub(crate) sizes: BTreeMap<BrokerId, u64>,
+    pub(crate) sizes: SortedMap<BrokerId, u64>,
     /// Records per second, averaged over a few seconds.
     pub(crate) rate: f64,
 }
@@ -112,7 +113,7 @@ pub(crate) enum PartitionState {
 pub(crate) struct GroupsSnapshot {
     /// When the sample began; 0 before the first one.
     pub(crate) at: i64,
-    pub(crate) groups: Arc<BTreeMap<String, GroupStatus>>,
+    pub(crate) groups: Arc<SortedMap<String, GroupStatus>>,
     /// Why the groups could not be listed. They are then those of the last successful sample.
     pub(crate) error: Option<String>,
 }
@@ -135,7 +136,7 @@ pub(crate) struct GroupStatus {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BacklogSnapshot {
     /// The age of the first unread record, for the groups that lag most or that the user looks at.
-    pub(crate) ages: BTreeMap<String, BTreeMap<PartitionName, Duration>>,
+    pub(crate) ages: SortedMap<String, SortedMap<PartitionName, Duration>>,
     /// For each partition with an open transaction, a line about it.
     pub(crate) transactions: Vec<(PartitionName, String)>,
 }

@@ -9,6 +9,7 @@ use client::{
     Admin, Cluster, Consumer, ConsumerError, ConsumerOptions, ConsumerRecord, ErrorCode, GroupOptions, NewTopic,
     PartitionIndex, PartitionName, Producer, ProducerOptions, ProducerRecord, RecordHeader, consumer::PositionError,
 };
+use collections::SortedSet;
 use futures_util::future::join_all;
 use runtime::{
     rand,
@@ -17,7 +18,7 @@ use runtime::{
     time::{self, Instant},
 };
 use serde_json::json;
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 pub(crate) const TOPIC: &str = "gregor-sample";
 pub(crate) const GROUP: &str = "gregor-sample-reader";
@@ -64,7 +65,7 @@ struct TrafficLedger {
 #[derive(Debug, Default)]
 struct PartitionLedger {
     /// The numbers that are acknowledged, and not yet read.
-    unread: BTreeSet<u64>,
+    unread: SortedSet<u64>,
     /// The highest number that was read. Numbers start at 1.
     last_read: u64,
     /// When the send in progress began.

@@ -2,7 +2,7 @@
 
 use crate::snapshot::ClusterSnapshot;
 use client::{BrokerId, PartitionName};
-use std::collections::BTreeSet;
+use collections::SortedSet;
 
 /// What a failure does to a partition. The worse one sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,7 +41,7 @@ pub(crate) struct FailureImpact {
 }
 
 impl FailureImpact {
-    pub(crate) fn of(cluster: &ClusterSnapshot, failing: &BTreeSet<i32>) -> Self {
+    pub(crate) fn of(cluster: &ClusterSnapshot, failing: &SortedSet<i32>) -> Self {
         let survives = |id: i32| !failing.contains(&id) && cluster.nodes.get(&id).is_some_and(|it| it.takes_part());
         let voters: Vec<i32> = cluster.nodes.values().filter(|node| node.is_voter).map(|node| node.id).collect();
         let mut impact = Self {

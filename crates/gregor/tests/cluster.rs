@@ -3,9 +3,9 @@
 
 #![allow(clippy::disallowed_methods, reason = "these tests use the real runtime")]
 
+use collections::SortedSet;
 use enemy::RequestFuzzer;
 use std::{
-    collections::BTreeSet,
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
     path::PathBuf,
@@ -133,7 +133,7 @@ fn without_waiting(output: &[u8]) -> String {
 }
 
 /// The ports that tests have chosen. Tests run concurrently, and may bind them much later, or again after a restart.
-static CHOSEN_PORTS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+static CHOSEN_PORTS: Mutex<SortedSet<u16>> = Mutex::new(SortedSet::new());
 
 /// Returns a base port at which all ports of a cluster are free: each node's client, inter-broker, controller and HTTP
 /// ports, a dedicated controller's HTTP port, the listening ports 100 higher that nodes use behind a proxy, and the
@@ -246,8 +246,8 @@ fn kafka_tools_work_on_cluster_with_dedicated_controllers() {
     let (read, _) = run("kafka-console-consumer.sh", &format!("{in_group} 1"), "");
     assert_eq!(read, "Offset:2\tc\nProcessed a total of 1 messages\n");
     let (ends, _) = run("kafka-get-offsets.sh", "--topic orders", "");
-    let ends: BTreeSet<&str> = ends.lines().filter_map(|line| line.rsplit_once(':')).map(|(_, end)| end).collect();
-    assert_eq!(ends, BTreeSet::from(["0", "3"]));
+    let ends: SortedSet<&str> = ends.lines().filter_map(|line| line.rsplit_once(':')).map(|(_, end)| end).collect();
+    assert_eq!(ends, SortedSet::from(["0", "3"]));
     let set = "--alter --topic orders --add-config cleanup.policy=[compact,delete] --delete-config retention.ms";
     assert_eq!(run("kafka-configs.sh", set, ""), ("Completed updating config for topic orders.\n".to_owned(), true));
     let expected = "Dynamic configs for topic orders are:\n  cleanup.policy=compact,delete sensitive=false \
@@ -271,7 +271,7 @@ fn write_lines(nodes: &TestCluster, lines: &str) -> String {
 }
 
 /// Returns the metric names in a file of the folder `packaging`.
-fn metrics_in(file: &str) -> BTreeSet<String> {
+fn metrics_in(file: &str) -> SortedSet<String> {
     let path = format!("{}/../../packaging/{file}", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).expect("the file is readable");
     let words = text.split(|symbol: char| !symbol.is_ascii_alphanumeric() && symbol != '_').map(String::from);

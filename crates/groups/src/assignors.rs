@@ -13,8 +13,8 @@ mod tests;
 
 use crate::ids::{InstanceId, MemberId};
 use crate::record::TopicPartitions;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{PartitionIndex, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A server-side assignor, as named in `group.consumer.assignors` and in a member's `group.remote.assignor`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +45,7 @@ impl Assignor {
     ///
     /// Each partition of a subscribed topic goes to exactly one of its subscribers. A topic that is missing from
     /// `group.partition_counts` has no partitions.
-    pub fn assign(self, group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
+    pub fn assign(self, group: &GroupSpec) -> SortedMap<MemberId, TopicPartitions> {
         match self {
             Self::Uniform if group.is_homogeneous() => uniform::assign(group),
             Self::Uniform => heterogeneous::assign(group),
@@ -60,7 +60,7 @@ pub struct MemberSpec {
     /// The `group.instance.id` of a static member.
     pub instance: Option<InstanceId>,
     /// The subscribed topics.
-    pub topics: BTreeSet<TopicId>,
+    pub topics: SortedSet<TopicId>,
     /// The previous target assignment.
     pub target: TopicPartitions,
 }
@@ -69,9 +69,9 @@ pub struct MemberSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupSpec {
     /// The members, by member id.
-    pub members: BTreeMap<MemberId, MemberSpec>,
+    pub members: SortedMap<MemberId, MemberSpec>,
     /// The partition count of each topic.
-    pub partition_counts: BTreeMap<TopicId, usize>,
+    pub partition_counts: SortedMap<TopicId, usize>,
 }
 
 #[instrumentation::mutate]
@@ -91,7 +91,7 @@ impl GroupSpec {
     /// Returns, for each member, the partitions of its previous target that it can keep: they exist, the member still
     /// subscribes to their topic, and no earlier member keeps them.
     fn retained(&self) -> Vec<Vec<(TopicId, PartitionIndex)>> {
-        let mut taken = BTreeSet::new();
+        let mut taken = SortedSet::new();
         let keep = |member: &MemberSpec| {
             let subscribed = member.target.iter().filter(|(topic, _)| member.topics.contains(topic));
             subscribed

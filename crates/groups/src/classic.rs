@@ -45,11 +45,11 @@ use crate::effects::Effects;
 use crate::ids::{Generation, GroupId, MemberId, TopicName};
 use crate::record::{ClassicGroupValue, ClassicMemberValue, Record};
 use bytes::Bytes;
+use collections::SortedSet;
 use members::{Member, Members};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 use rebalance::JoinPhase;
-use std::collections::BTreeSet;
 use std::fmt;
 
 /// The protocol type of consumers, whose member metadata the coordinator can parse (`ConsumerProtocol.PROTOCOL_TYPE`).
@@ -163,11 +163,11 @@ pub struct ClassicGroup {
     leader: Option<MemberId>,
     members: Members,
     /// The topics that this generation's members subscribe to; `None` if they cannot be determined.
-    subscribed: Option<BTreeSet<TopicName>>,
+    subscribed: Option<SortedSet<TopicName>>,
     /// The condition that ends the join phase; set only in `PreparingRebalance`.
     join_phase: Option<JoinPhase>,
     /// The members of this generation that have not sent SyncGroup yet.
-    pending_sync: BTreeSet<MemberId>,
+    pending_sync: SortedSet<MemberId>,
     /// When the members in `pending_sync` are removed; set only while there are any.
     sync_deadline: Option<MonotonicMillis>,
 }
@@ -191,7 +191,7 @@ impl ClassicGroup {
             members: Members::default(),
             subscribed: None,
             join_phase: None,
-            pending_sync: BTreeSet::new(),
+            pending_sync: SortedSet::new(),
             sync_deadline: None,
         }
     }

@@ -58,8 +58,8 @@ pub(crate) use upgrade::upgrade_records;
 use crate::assignors::Assignor;
 use crate::ids::{GroupId, MemberId, TopicName};
 use crate::record::Record;
+use collections::SortedSet;
 use protocol::ids::{MonotonicMillis, WallMillis};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use timers::MemberTimers;
 use uuid::Uuid;
@@ -226,7 +226,7 @@ impl ConsumerGroup {
     /// Notes that these topics were created, deleted or expanded, and returns whether the group subscribes to any of
     /// them. If so, the next heartbeat checks whether the assignment must change (`onNewMetadataImage`,
     /// `requestMetadataRefresh`).
-    pub fn on_metadata_change(&mut self, changed: &BTreeSet<TopicName>) -> bool {
+    pub fn on_metadata_change(&mut self, changed: &SortedSet<TopicName>) -> bool {
         let affected = changed.iter().any(|topic| self.state.is_subscribed_to(topic));
         self.needs_refresh |= affected;
         affected

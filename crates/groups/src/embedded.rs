@@ -11,10 +11,10 @@ use crate::{
     record::{RecordError, TopicPartitions},
 };
 use bytes::{BufMut, Bytes};
+use collections::SortedSet;
 use protocol::coordinator::wire::{RecordReader, RecordWriter};
 use protocol::guard::MessageLimits;
 use protocol::ids::PartitionIndex;
-use std::collections::BTreeSet;
 
 /// The highest known version of both messages.
 const HIGHEST_VERSION: i16 = 3;
@@ -31,7 +31,7 @@ pub(crate) const TOPICS_MAX: usize = MessageLimits::REQUEST.total_elements_max;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Subscription {
     /// The subscribed topics.
-    pub topics: BTreeSet<TopicName>,
+    pub topics: SortedSet<TopicName>,
     /// The partitions that the member still owns, omitting topics that do not exist.
     pub owned: TopicPartitions,
     /// The member's rack, if set.
@@ -77,7 +77,7 @@ pub(crate) fn version(bytes: &[u8]) -> Result<i16, RecordError> {
 #[instrumentation::mutate]
 pub(crate) fn subscription(bytes: &[u8], topics: &dyn Topics) -> Result<Subscription, RecordError> {
     let (mut reader, version) = versioned(bytes)?;
-    let mut names = BTreeSet::new();
+    let mut names = SortedSet::new();
     reader.list(|reader| {
         names.insert(TopicName::from(reader.string()?));
         if names.len() > TOPICS_MAX { Err(RecordError::Malformed) } else { Ok(()) }
@@ -155,8 +155,8 @@ mod tests {
             (id == T).then(|| "t".into())
         }
 
-        fn matching(&self, _regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
-            Ok(BTreeSet::new())
+        fn matching(&self, _regex: &str) -> Result<SortedSet<TopicName>, InvalidRegex> {
+            Ok(SortedSet::new())
         }
 
         fn version(&self) -> MetadataOffset {
@@ -176,14 +176,14 @@ mod tests {
     ];
 
     fn partition_of_t(partition: i32) -> TopicPartitions {
-        TopicPartitions::from([(T, BTreeSet::from([PartitionIndex(partition)]))])
+        TopicPartitions::from([(T, SortedSet::from([PartitionIndex(partition)]))])
     }
 
     #[test]
     fn subscription_parses_only_fields_of_its_version() {
         let parsed = subscription(SUBSCRIPTION, &OneTopic).expect("the subscription is valid");
         assert_eq!((&parsed.owned, parsed.rack.as_deref()), (&partition_of_t(2), Some("r")));
-        assert_eq!(parsed.topics, BTreeSet::from(["t".into()]));
+        assert_eq!(parsed.topics, SortedSet::from(["t".into()]));
         let with_version = |version: u8| {
             let mut bytes = SUBSCRIPTION.to_vec();
             bytes[1] = version;
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn assignment_round_trips_without_deleted_topics() {
         let mut assigned = partition_of_t(1);
-        assigned.insert(TopicId(Uuid::from_u128(9)), BTreeSet::from([PartitionIndex(0)]));
+        assigned.insert(TopicId(Uuid::from_u128(9)), SortedSet::from([PartitionIndex(0)]));
         let bytes = encode_assignment(&assigned, 2, &OneTopic);
         assert_eq!(&bytes[..], [0, 2, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 1, 255, 255, 255, 255]);
         let read = assignment(&bytes, &OneTopic);

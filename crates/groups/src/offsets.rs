@@ -15,16 +15,16 @@ use crate::{
     ids::{GroupId, TopicName},
     record::{CommittedOffset, Record},
 };
+use collections::{SortedMap, SortedSet};
 use instrumentation::{mutated, sometimes};
 use map::OffsetMap;
 use protocol::{
     ids::{PartitionIndex, ProducerId, TopicId, WallMillis},
     transaction::TransactionResult,
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The committed offsets of one group.
-pub type GroupOffsets = BTreeMap<TopicName, BTreeMap<PartitionIndex, CommittedOffset>>;
+pub type GroupOffsets = SortedMap<TopicName, SortedMap<PartitionIndex, CommittedOffset>>;
 
 /// The key of an offset record.
 pub type OffsetKey = (GroupId, TopicName, PartitionIndex);
@@ -141,7 +141,7 @@ impl OffsetStore {
     /// name. An offset without a topic id is deleted if its topic is in `deleted`.
     pub fn topic_tombstones(
         &self,
-        deleted: &BTreeSet<TopicName>,
+        deleted: &SortedSet<TopicName>,
         current_id: impl Fn(&TopicName) -> Option<TopicId>,
     ) -> Vec<Record> {
         let mut records = Vec::new();
@@ -286,7 +286,7 @@ mod tests {
     fn tombstones_cover_all_offsets_of_deleted_topic_or_group() {
         let mut offsets = offsets();
         offsets.apply(&"h".into(), &"b".into(), PartitionIndex(3), Some(&committed(1, 0, None)));
-        assert_eq!(offsets.topic_tombstones(&BTreeSet::from(["b".into()]), |_| None).len(), 2);
+        assert_eq!(offsets.topic_tombstones(&SortedSet::from(["b".into()]), |_| None).len(), 2);
         assert_eq!(offsets.group_tombstones("g").len(), 3);
         assert_eq!(offsets.group_tombstones("unknown").len(), 0);
     }

@@ -5,18 +5,18 @@
 
 use crate::ids::{Generation, GroupEpoch, GroupId, InstanceId, MemberEpoch, MemberId, TopicName};
 use bytes::Bytes;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
-use std::collections::{BTreeMap, BTreeSet};
 
 mod codec;
 
 pub use protocol::coordinator::wire::RecordError;
 
 /// A set of partitions, grouped by topic id.
-pub type TopicPartitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
+pub type TopicPartitions = SortedMap<TopicId, SortedSet<PartitionIndex>>;
 
 /// The member epoch in which each partition was assigned to its owner.
-pub type AssignmentEpochs = BTreeMap<(TopicId, PartitionIndex), MemberEpoch>;
+pub type AssignmentEpochs = SortedMap<(TopicId, PartitionIndex), MemberEpoch>;
 
 /// A record of `__consumer_offsets`. A `value` of `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
@@ -262,7 +262,7 @@ pub enum MemberState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegularExpressionValue {
     /// The names of the matching topics.
-    pub topics: BTreeSet<TopicName>,
+    pub topics: SortedSet<TopicName>,
     /// The metadata offset at which the expression was resolved.
     pub version: i64,
     /// The time at which the expression was resolved.

@@ -31,11 +31,11 @@ use crate::{
     offsets::{GroupOffsets, OffsetStore},
     record::{ClassicGroupValue, Record},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::{MonotonicMillis, WallMillis},
 };
-use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// The maximum number of protocols in a JoinGroup. Clients send only a few, and matching them between members is
@@ -76,21 +76,21 @@ impl Default for GroupCoordinatorConfig {
 pub struct GroupShard {
     config: GroupCoordinatorConfig,
     /// Replaces `config.consumer` for the groups that override the broker's timeouts.
-    overrides: BTreeMap<GroupId, ConsumerGroupConfig>,
-    groups: BTreeMap<GroupId, Group>,
+    overrides: SortedMap<GroupId, ConsumerGroupConfig>,
+    groups: SortedMap<GroupId, Group>,
     offsets: OffsetStore,
     /// The latest record of each classic group; used only while the log is loaded.
-    loading: BTreeMap<GroupId, ClassicGroupValue>,
+    loading: SortedMap<GroupId, ClassicGroupValue>,
     /// The classic groups that replace the present groups once the records of the last operation are applied. They
     /// hold more than their records do: all protocols of each member, and the pending requests.
-    successors: BTreeMap<GroupId, ClassicGroup>,
+    successors: SortedMap<GroupId, ClassicGroup>,
     /// The session to refresh once the records of the last request are applied.
     pending_refresh: Option<(GroupId, SessionRefresh)>,
     /// Whether that request upgraded a classic group to a consumer group.
     upgraded: bool,
     /// The next deadline of each group, ordered by time; `due_by_group` holds the same entries by group.
-    due: BTreeSet<(MonotonicMillis, GroupId)>,
-    due_by_group: BTreeMap<GroupId, MonotonicMillis>,
+    due: SortedSet<(MonotonicMillis, GroupId)>,
+    due_by_group: SortedMap<GroupId, MonotonicMillis>,
     /// The time of the next check for expired offsets.
     expiry_at: Option<MonotonicMillis>,
 }
@@ -101,15 +101,15 @@ impl GroupShard {
     pub fn new(config: GroupCoordinatorConfig) -> Self {
         Self {
             config,
-            overrides: BTreeMap::new(),
-            groups: BTreeMap::new(),
+            overrides: SortedMap::new(),
+            groups: SortedMap::new(),
             offsets: OffsetStore::default(),
-            loading: BTreeMap::new(),
-            successors: BTreeMap::new(),
+            loading: SortedMap::new(),
+            successors: SortedMap::new(),
             pending_refresh: None,
             upgraded: false,
-            due: BTreeSet::new(),
-            due_by_group: BTreeMap::new(),
+            due: SortedSet::new(),
+            due_by_group: SortedMap::new(),
             expiry_at: None,
         }
     }
@@ -366,7 +366,7 @@ impl GroupShard {
 
     /// Removes the offsets of deleted topics immediately, and returns their tombstones. An offset without a topic id is
     /// removed if its topic's name is in `deleted`.
-    pub fn remove_deleted_topics(&mut self, deleted: &BTreeSet<TopicName>, topics: &dyn Topics) -> Vec<Record> {
+    pub fn remove_deleted_topics(&mut self, deleted: &SortedSet<TopicName>, topics: &dyn Topics) -> Vec<Record> {
         let tombstones = self.offsets.topic_tombstones(deleted, |name| topics.topic(name).map(|topic| topic.id));
         tombstones.iter().for_each(|tombstone| self.apply(tombstone));
         tombstones
@@ -374,7 +374,7 @@ impl GroupShard {
 
     /// Notes that topics were created, deleted or expanded, so that the consumer groups that subscribe to them recheck
     /// their assignments.
-    pub fn on_topics_changed(&mut self, changed: &BTreeSet<TopicName>) {
+    pub fn on_topics_changed(&mut self, changed: &SortedSet<TopicName>) {
         for group in self.groups.values_mut() {
             if let Group::Consumer(group) = group {
                 group.on_metadata_change(changed);

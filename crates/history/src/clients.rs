@@ -18,16 +18,13 @@ use client::{
     consumer::{Consumer, ConsumerError, PositionError},
     producer::{ProduceError, ProduceErrorKind, ProducerRecord},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::{
     ids::{Offset, PartitionIndex, TopicId},
     record_batch::RecordHeader,
 };
 use runtime::{observe, rand, sync::Shutdown, time};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 /// Records an action of a transactional producer or a `read_committed` consumer.
 pub fn emit_transaction(client: u32, action: TransactionAction) {
@@ -65,9 +62,9 @@ fn pick<T>(items: &[T]) -> &T {
 async fn fetch_offsets(
     client: u32,
     (consumer, group): (&Consumer, &Arc<str>),
-    partitions: &BTreeSet<PartitionName>,
+    partitions: &SortedSet<PartitionName>,
     timeout: Duration,
-) -> Option<BTreeMap<PartitionName, Offset>> {
+) -> Option<SortedMap<PartitionName, Offset>> {
     emit_transaction(client, TransactionAction::OffsetFetchInvoked { group: group.clone() });
     let fetched = consumer.committed(partitions, timeout).await.ok()?;
     let value = |tp| fetched.get(tp).map(|fetched| (fetched.offset, fetched.metadata.clone()));

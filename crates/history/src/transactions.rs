@@ -24,18 +24,14 @@ pub use anomaly::{Anomaly, AnomalyKind};
 use crate::event::{
     ClientEvent, NamedPartition, PartitionName, RecordTag, TransactionAction, TransactionEvent, TransactionName,
 };
+use collections::{SortedMap, SortedSet};
 use exemptions::{LateEffect, LateRequests};
 use protocol::{
     ids::{Offset, ProducerId},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
 use serde::Serialize;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    ops::Range,
-    sync::Arc,
-};
+use std::{fmt, ops::Range, sync::Arc};
 
 /// Returns whether retention, compaction or a deletion may have removed the record at an offset, or with `None`, any
 /// record of the partition.
@@ -66,12 +62,12 @@ struct Transaction {
     /// Whether it has no record and no offset. A producer commits such a transaction without a request.
     is_empty: bool,
     /// The destination and acknowledged offset of each record that no consumer has read, by operation number.
-    unread: BTreeMap<u64, (NamedPartition, Option<Offset>)>,
+    unread: SortedMap<u64, (NamedPartition, Option<Offset>)>,
     /// The number of records that a consumer has read, and the number that the final read has returned.
     seen: usize,
     in_final_read: usize,
     /// The group and the offsets that were sent, until the transaction is visible or aborted.
-    offsets: Option<(Arc<str>, BTreeMap<PartitionName, Offset>)>,
+    offsets: Option<(Arc<str>, SortedMap<PartitionName, Offset>)>,
     /// The client whose producer took over the transactional id before the commit was invoked.
     fenced_by: Option<u32>,
     /// The transactions whose records the client read during this one.
@@ -127,13 +123,13 @@ pub struct TransactionHistory {
     /// Whether the coordinator may expire a transactional id while its producer is running.
     pub ids_expire: bool,
     now: Ordinal,
-    transactions: BTreeMap<TransactionName, Transaction>,
+    transactions: SortedMap<TransactionName, Transaction>,
     /// The transaction that each record belongs to, keyed by the first record of the transaction.
-    first_records: BTreeMap<RecordTag, TransactionName>,
+    first_records: SortedMap<RecordTag, TransactionName>,
     /// The topics to which transactions have sent records.
-    topics: BTreeSet<Arc<str>>,
+    topics: SortedSet<Arc<str>>,
     /// The transaction of each client that has begun and not ended.
-    current: BTreeMap<u32, TransactionName>,
+    current: SortedMap<u32, TransactionName>,
     producers: producers::Producers,
     reads: reads::Reads,
     groups: groups::Groups,
@@ -142,7 +138,7 @@ pub struct TransactionHistory {
     is_finished: bool,
     stats: TransactionStats,
     anomalies: Vec<Anomaly>,
-    reported: BTreeSet<(AnomalyKind, TransactionName)>,
+    reported: SortedSet<(AnomalyKind, TransactionName)>,
 }
 
 impl TransactionHistory {
@@ -278,7 +274,7 @@ impl TransactionHistory {
             commit_invoked_at: 0,
             is_visible: false,
             is_empty: true,
-            unread: BTreeMap::new(),
+            unread: SortedMap::new(),
             seen: 0,
             in_final_read: 0,
             offsets: None,
@@ -305,7 +301,7 @@ impl TransactionHistory {
         if std::mem::replace(&mut transaction.outcome, Outcome::Aborted) == Outcome::Aborted {
             return;
         }
-        (transaction.unread, transaction.offsets) = (BTreeMap::new(), None);
+        (transaction.unread, transaction.offsets) = (SortedMap::new(), None);
         let was_read = std::mem::take(&mut transaction.is_visible);
         self.stats.aborted += 1;
         if was_read && !self.exempt(name, LateEffect::Exposed) {

@@ -6,23 +6,23 @@
 
 use crate::image::{BrokerImage, Image, PartitionImage, SecurityImage, TopicImage, changed_keys};
 use crate::record::{ConfigResource, Record};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, MetadataOffset, PartitionIndex, TopicId, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The differences between two images, which a broker must act on.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataChanges {
     /// Brokers that were registered, changed or removed.
-    pub brokers: BTreeSet<BrokerId>,
+    pub brokers: SortedSet<BrokerId>,
     /// Topics that were created.
-    pub topics_created: BTreeSet<TopicId>,
+    pub topics_created: SortedSet<TopicId>,
     /// Topics that were deleted, with their last state.
-    pub topics_removed: BTreeMap<TopicId, TopicImage>,
+    pub topics_removed: SortedMap<TopicId, TopicImage>,
     /// Partitions that were created or changed, excluding those of deleted topics.
-    pub partitions: BTreeSet<TopicPartition>,
+    pub partitions: SortedSet<TopicPartition>,
     /// Resources whose dynamic configs changed.
-    pub configs: BTreeSet<ConfigResource>,
+    pub configs: SortedSet<ConfigResource>,
     /// Whether a finalized feature level changed.
     pub features: bool,
     /// Whether a block of producer ids was allocated.

@@ -3,9 +3,10 @@
 //! They are in this crate so that the checker does not depend on the controller.
 
 use crate::record::Record;
+use collections::SortedMap;
 use instrumentation::{Digest, Event};
 use protocol::ids::{BrokerId, DirectoryId, MetadataOffset};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// A change in a controller's role, its applied metadata or its view of broker liveness.
 #[derive(Clone, Debug)]
@@ -17,7 +18,7 @@ pub enum ControllerEvent {
         /// The index of the entry in the Raft log.
         index: u64,
         /// The metadata directory of each voter.
-        voters: BTreeMap<BrokerId, DirectoryId>,
+        voters: SortedMap<BrokerId, DirectoryId>,
     },
     /// This controller became the active controller: it is the Raft leader and has applied all entries of earlier
     /// terms.

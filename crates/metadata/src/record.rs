@@ -10,6 +10,7 @@
 
 use crate::image::METADATA_VERSION;
 use bytes::Bytes;
+use collections::SortedMap;
 use protocol::ids::{
     BrokerEpoch, BrokerId, DirectoryId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex, ProducerId, TermId,
     TopicId,
@@ -20,7 +21,7 @@ use protocol::{
     security::{ClusterSecret, ScramCredential, ScramMechanism},
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt};
+use std::fmt;
 
 pub use protocol::security::SecurityProtocol;
 
@@ -250,7 +251,7 @@ records! {
         /// Whether the broker is in controlled shutdown.
         controlled_shutdown: bool,
         /// The feature levels that the broker supports.
-        features: BTreeMap<String, FeatureRange>,
+        features: SortedMap<String, FeatureRange>,
     }
     /// A broker was fenced: it cannot be a leader or join an ISR until it is unfenced.
     1 / 0 since 30 FenceBroker {

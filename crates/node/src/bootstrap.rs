@@ -3,11 +3,12 @@
 
 use crate::{NodeError, format_options::ClusterFormat};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use collections::SortedMap;
 use metadata::record::Record;
 use protocol::security::{SCRAM_ITERATIONS, ScramMechanism};
 use runtime::disk::Disk;
 use security::sasl::scram;
-use std::{collections::BTreeMap, io, path::Path};
+use std::{io, path::Path};
 
 /// The subdirectory of the metadata directory that holds the metadata log.
 pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
@@ -30,7 +31,7 @@ pub(super) fn parse_user(text: &str) -> Result<Record, NodeError> {
     let pairs =
         list.split(',').map(|pair| pair.split_once('=').map(|(key, value)| (key.trim(), value.trim_matches('"'))));
     let mut values =
-        pairs.collect::<Option<BTreeMap<_, _>>>().ok_or_else(|| invalid("has an entry without a value"))?;
+        pairs.collect::<Option<SortedMap<_, _>>>().ok_or_else(|| invalid("has an entry without a value"))?;
     let user = values.remove("name").filter(|name| !name.is_empty()).ok_or_else(|| invalid("has no name"))?;
     let iterations = values.remove("iterations").map_or(Some(*SCRAM_ITERATIONS.start()), |count| count.parse().ok());
     let iterations = iterations.filter(|count| SCRAM_ITERATIONS.contains(count));

@@ -6,11 +6,12 @@ mod validation;
 
 use crate::NodeError;
 use broker::{BrokerConfig, ListenerConfig};
+use collections::SortedSet;
 use controller::{ControllerConfig, DynamicQuorumConfig, address::host_and_port};
 use metadata::config::{Properties, file::split_list, limits};
 use protocol::ids::BrokerId;
 use quorum::QuorumAddresses;
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 use validation::ParsedConfig;
 
 pub(crate) use quorum::is_reachable;
@@ -53,7 +54,7 @@ impl NodeConfig {
         let id = properties.node_id().ok_or_else(|| invalid("node.id", "is missing: write node.id=1"))?;
         let roles =
             get("process.roles").ok_or_else(|| invalid("process.roles", "is missing: write broker,controller"))?;
-        let roles: BTreeSet<&str> = roles.split(',').map(str::trim).collect();
+        let roles: SortedSet<&str> = roles.split(',').map(str::trim).collect();
         if let Some(role) = roles.iter().find(|role| !["broker", "controller"].contains(role)) {
             return Err(invalid(
                 "process.roles",
@@ -67,7 +68,7 @@ impl NodeConfig {
         };
         let ordered_names: Vec<String> =
             properties.list("controller.listener.names").iter().map(|name| name.to_uppercase()).collect();
-        let controller_names: BTreeSet<String> = ordered_names.iter().cloned().collect();
+        let controller_names: SortedSet<String> = ordered_names.iter().cloned().collect();
         let controllers: Vec<_> =
             ordered_names.iter().filter_map(|name| listeners.iter().find(|it| it.name == *name)).collect();
         let own = quorum::OwnListeners { host_name, listeners: &controllers, advertised: &advertised };
@@ -231,8 +232,8 @@ fn endpoints(key: &str, text: &str) -> Result<Vec<Endpoint>, NodeError> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use collections::SortedMap;
     use metadata::config::PropertyOrigin;
-    use std::collections::BTreeMap;
 
     fn node(text: &str) -> Result<NodeConfig, String> {
         let mut properties = Properties::new();
@@ -268,7 +269,7 @@ pub(crate) mod tests {
     fn controller_is_only_voter_when_voters_are_unset() {
         assert_eq!(
             node(COMBINED).expect("valid").quorum.voters,
-            BTreeMap::from([(BrokerId(1), "localhost:9093".to_string())])
+            SortedMap::from([(BrokerId(1), "localhost:9093".to_string())])
         );
     }
 

@@ -4,11 +4,9 @@ use crate::{
     FormatOptions, Node, NodeError,
     bootstrap::{self, METADATA_LOG},
 };
+use collections::SortedSet;
 use protocol::ids::{ClusterUuid, DirectoryId};
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 use storage::{
     LogError,
     directory::{MetaProperties, SubdirectoryKind},
@@ -95,7 +93,7 @@ impl Node {
 
     /// Returns the cluster id that the directories were formatted with.
     pub(crate) fn cluster_id(&self) -> Result<String, NodeError> {
-        let mut found = BTreeSet::new();
+        let mut found = SortedSet::new();
         let mut unformatted = None;
         for directory in self.config.directories() {
             match self.inspect(&directory) {
@@ -187,7 +185,7 @@ mod tests {
     }
 
     /// Returns every path from `path` down, with the contents of the files.
-    fn tree(path: &Path) -> BTreeSet<(PathBuf, Option<Vec<u8>>)> {
+    fn tree(path: &Path) -> SortedSet<(PathBuf, Option<Vec<u8>>)> {
         let below = fs::read_dir(path).into_iter().flatten().flat_map(|entry| tree(&entry.unwrap().path()));
         below.chain([(path.to_owned(), fs::read(path).ok())]).collect()
     }

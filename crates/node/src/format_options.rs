@@ -2,13 +2,13 @@
 //! its features (`Formatter`, `DynamicVoters`).
 
 use crate::{NodeConfig, NodeError};
+use collections::SortedMap;
 use controller::MemberEndpoint;
 use metadata::image::{FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, supported_features};
 use protocol::{
     ids::{BrokerId, DirectoryId},
     transaction::TRANSACTION_VERSION,
 };
-use std::collections::BTreeMap;
 
 /// Kafka's features of which gregor has only level 0, which means that they are off.
 const ABSENT_FEATURES: [&str; 2] = ["share.version", "streams.version"];
@@ -47,9 +47,9 @@ pub enum InitialControllers {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClusterFormat {
     /// The levels of the features that do not start at their defaults.
-    pub features: BTreeMap<String, i16>,
+    pub features: SortedMap<String, i16>,
     /// The first voters of a dynamic quorum.
-    pub voters: BTreeMap<BrokerId, MemberEndpoint>,
+    pub voters: SortedMap<BrokerId, MemberEndpoint>,
 }
 
 fn invalid(message: impl Into<String>) -> NodeError {
@@ -75,7 +75,7 @@ impl FormatOptions {
             Some(InitialControllers::Standalone) => {
                 let not_a_controller = || invalid("--standalone is for a controller: format a broker without it");
                 let address = config.controller_address().ok_or_else(not_a_controller)?;
-                BTreeMap::from([(config.id, MemberEndpoint { directory_id, address })])
+                SortedMap::from([(config.id, MemberEndpoint { directory_id, address })])
             }
             Some(InitialControllers::Listed(list)) => parse_voters(list).map_err(invalid)?,
             None if config.needs_dynamic_quorum() => {
@@ -84,7 +84,7 @@ impl FormatOptions {
                      following: --standalone, --initial-controllers, or --no-initial-controllers.",
                 ));
             }
-            Some(InitialControllers::Joining) | None => BTreeMap::new(),
+            Some(InitialControllers::Joining) | None => SortedMap::new(),
         };
         let mut features = self.feature_levels()?;
         let level = i16::from(self.initial_controllers.is_some() && !has_voters);
@@ -103,8 +103,8 @@ impl FormatOptions {
         self.feature_levels().ok()?.get(METADATA_VERSION).copied()
     }
 
-    fn feature_levels(&self) -> Result<BTreeMap<String, i16>, NodeError> {
-        let mut levels = BTreeMap::new();
+    fn feature_levels(&self) -> Result<SortedMap<String, i16>, NodeError> {
+        let mut levels = SortedMap::new();
         if let Some(text) = &self.release_version {
             let level = if parse_release(text)? < TRANSACTION_VERSION_2_SINCE { 0 } else { 2 };
             levels.insert(TRANSACTION_VERSION.to_owned(), level);
@@ -152,8 +152,8 @@ fn parse_release(text: &str) -> Result<(u32, u32), NodeError> {
     })
 }
 
-fn parse_voters(list: &str) -> Result<BTreeMap<BrokerId, MemberEndpoint>, String> {
-    let mut voters: BTreeMap<BrokerId, MemberEndpoint> = BTreeMap::new();
+fn parse_voters(list: &str) -> Result<SortedMap<BrokerId, MemberEndpoint>, String> {
+    let mut voters: SortedMap<BrokerId, MemberEndpoint> = SortedMap::new();
     for entry in list.split(',').map(str::trim) {
         let parse = || {
             let (id, rest) = entry.split_once('@')?;

@@ -22,19 +22,17 @@ pub use error::NodeError;
 pub use format_options::{FormatOptions, InitialControllers};
 pub use running::{NodeRoles, RunningNode};
 
+use collections::SortedMap;
 use controller::ControllerConfig;
 use metadata::record::Record;
 use runtime::disk::Disk;
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 /// A node that has not started: its configuration and its disks.
 pub struct Node {
     config: NodeConfig,
     /// The disk of each of [`NodeConfig::directories`].
-    disks: BTreeMap<PathBuf, Disk>,
+    disks: SortedMap<PathBuf, Disk>,
 }
 
 impl Node {

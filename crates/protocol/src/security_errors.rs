@@ -13,7 +13,7 @@ use crate::{
         delete_acls_response::DeleteAclsFilterResult,
     },
 };
-use std::collections::BTreeSet;
+use collections::SortedSet;
 
 /// Fails each creation.
 pub fn create_acls(request: &CreateAclsRequest, error: ErrorCode, message: &str) -> CreateAclsResponse {
@@ -55,7 +55,7 @@ pub fn alter_user_scram_credentials(
     message: &str,
 ) -> AlterUserScramCredentialsResponse {
     let deleted = request.deletions.iter().map(|deletion| &deletion.name);
-    let users: BTreeSet<_> = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
+    let users: SortedSet<_> = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
     let failed = AlterUserScramCredentialsResult::default()
         .with_error_code(error.code())
         .with_error_message(Some(truncated(message)));

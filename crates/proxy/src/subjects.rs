@@ -1,10 +1,10 @@
 //! Pure. The topics, partitions and groups that a message is about, found by the names that Kafka's schemas give to
 //! their fields.
 
+use collections::SortedMap;
 use protocol::guard::schema::{Field, FieldType};
 use protocol::tree::{Struct, Value};
 use serde::Serialize;
-use std::collections::BTreeMap;
 
 /// The arrays with a struct for each topic, and the fields of such a struct.
 pub(crate) const TOPIC_LISTS: &[&str] =
@@ -27,7 +27,7 @@ const TOPIC_NAMES_MAX: usize = 100_000;
 
 /// The names of topic ids. A client learns an id from a Metadata response, so the proxy has seen it too.
 #[derive(Default)]
-pub struct TopicNames(BTreeMap<Vec<u8>, String>);
+pub struct TopicNames(SortedMap<Vec<u8>, String>);
 
 impl TopicNames {
     pub(crate) fn learn(&mut self, metadata_response: &Struct) {
@@ -58,7 +58,7 @@ impl TopicNames {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Subjects {
     /// The partitions of each topic.
-    pub topics: BTreeMap<String, Vec<i32>>,
+    pub topics: SortedMap<String, Vec<i32>>,
     /// The group ids.
     pub groups: Vec<String>,
     /// The transactional id of a producer's request.

@@ -3,12 +3,13 @@
 //!
 //! Handlers call it through [`crate::context::RequestContext::authorize`].
 
+use collections::SortedSet;
 use metadata::{config::Properties, image::AclImage};
 use protocol::{
     acl::{AclBinding, AclPermission, CLUSTER_NAME, PatternType, ResourceType, WILDCARD},
     error_code::ErrorCode,
 };
-use std::{collections::BTreeSet, fmt, net::IpAddr};
+use std::{fmt, net::IpAddr};
 
 pub use protocol::acl::AclOperation;
 
@@ -146,7 +147,7 @@ impl Verdict<'_> {
 pub struct Authorizer {
     is_disabled: bool,
     allows_unprotected: bool,
-    super_users: BTreeSet<Principal>,
+    super_users: SortedSet<Principal>,
 }
 
 impl Authorizer {

@@ -8,6 +8,7 @@ use crate::{
     quotas::{ClientQuotas, Quota},
 };
 use bytes::Bytes;
+use collections::SortedSet;
 use futures_util::FutureExt;
 use metadata::image::SecurityImage;
 use protocol::{
@@ -25,7 +26,6 @@ use runtime::{
     time::Instant,
 };
 use std::{
-    collections::BTreeSet,
     future::Future,
     net::SocketAddr,
     pin::Pin,
@@ -54,7 +54,7 @@ pub struct ConnectionInfo {
     /// The counters of the server that accepted the connection.
     pub metrics: Arc<ServerMetrics>,
     /// On a controller, the brokers whose heartbeats the connection has carried.
-    pub heartbeat_senders: Lock<BTreeSet<BrokerId>>,
+    pub heartbeat_senders: Lock<SortedSet<BrokerId>>,
     /// The monotonic time, in milliseconds, before which the connection's requests do not wait for new partitions.
     pub no_wait_before_ms: AtomicU64,
     /// The monotonic time, in nanoseconds, before which no further request is handled; zero if it was never throttled.
@@ -171,7 +171,7 @@ impl ConnectionInfo {
         metrics: Arc<ServerMetrics>,
     ) -> Self {
         let (heartbeat_senders, no_wait_before_ms, muted_until_ns) =
-            (Lock::new(LockRank::ServerConnection, BTreeSet::new()), 0.into(), 0.into());
+            (Lock::new(LockRank::ServerConnection, SortedSet::new()), 0.into(), 0.into());
         Self {
             listener,
             plane,

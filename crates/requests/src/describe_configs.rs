@@ -5,6 +5,7 @@ use crate::{
     authorizer::{AclOperation, Resource},
     context::{RequestContext, ResponseAction},
 };
+use collections::SortedSet;
 use metadata::{
     config::{
         Properties,
@@ -24,7 +25,7 @@ use protocol::{
     },
     topic_name,
 };
-use std::{borrow::Cow, collections::BTreeSet};
+use std::borrow::Cow;
 
 /// The `ConfigResource.Type` of a topic.
 pub const TOPIC: i8 = 2;
@@ -47,7 +48,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 512;
 #[derive(Default)]
 struct Budget {
     used_bytes: usize,
-    topics: BTreeSet<StrBytes>,
+    topics: SortedSet<StrBytes>,
 }
 
 impl Budget {
@@ -100,7 +101,7 @@ pub fn respond(node: &DescribedNode<'_>, context: &RequestContext, request: &Des
             }
         }
     };
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let resources = request.resources.iter().filter(|resource| {
         // `1` and `01` are the same broker.
         let broker_id = resource.resource_name.parse::<i32>().ok().filter(|_| resource.resource_type == BROKER);

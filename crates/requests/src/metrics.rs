@@ -3,6 +3,7 @@
 //! Counting a request or a response takes no lock and allocates nothing.
 
 use crate::exposition::MetricWriter;
+use collections::SortedMap;
 use prometheus_client::metrics::gauge::Gauge;
 use protocol::{
     api::{API_TABLE, Api},
@@ -13,7 +14,6 @@ use runtime::{
     sync::{Lock, LockRank},
 };
 use std::{
-    collections::BTreeMap,
     fmt,
     sync::{
         OnceLock,
@@ -33,8 +33,8 @@ pub struct ServerMetrics {
     /// Indexed by [`slot`].
     apis: Vec<ApiMetrics>,
     opened: AtomicU64,
-    closed: Lock<BTreeMap<&'static str, u64>>,
-    budgets: Lock<BTreeMap<&'static str, BudgetGauges>>,
+    closed: Lock<SortedMap<&'static str, u64>>,
+    budgets: Lock<SortedMap<&'static str, BudgetGauges>>,
 }
 
 #[derive(Default)]
@@ -59,8 +59,8 @@ impl Default for ServerMetrics {
         Self {
             apis: (0..KAFKA_KEYS + INTERNAL_KEYS).map(|_| ApiMetrics::default()).collect(),
             opened: AtomicU64::default(),
-            closed: Lock::new(LockRank::Innermost, BTreeMap::new()),
-            budgets: Lock::new(LockRank::Innermost, BTreeMap::new()),
+            closed: Lock::new(LockRank::Innermost, SortedMap::new()),
+            budgets: Lock::new(LockRank::Innermost, SortedMap::new()),
         }
     }
 }

@@ -3,13 +3,14 @@
 //! Kafka averages usage over `quota.window.num` windows. gregor uses a token bucket that holds the quota of all but
 //! one of those windows, which allows the same burst and the same rate.
 
+use collections::SortedMap;
 use metadata::{config::Properties, image::SecurityImage};
 use protocol::quota::{EntityName, QuotaEntity, QuotaKind};
 use runtime::{
     sync::{Lock, LockRank},
     time::{self, Instant},
 };
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// Unused buckets are removed when the table has doubled, and has at least this size.
 const SWEEP_SIZE_MIN: usize = 64;
@@ -121,7 +122,7 @@ pub struct QuotaManager {
 #[derive(Default)]
 struct QuotaTable {
     /// The entity has the client's own names in place of defaults.
-    quotas: BTreeMap<(QuotaKind, QuotaEntity), Quota>,
+    quotas: SortedMap<(QuotaKind, QuotaEntity), Quota>,
     size_after_sweep: usize,
 }
 

@@ -1,16 +1,14 @@
 //! Pure. The `[cluster]` table: the nodes, their racks and their server properties.
 
 use crate::{InvalidValue, PropertyMap, is_default, is_one};
+use collections::{SortedMap, SortedSet};
 use metadata::config::{
     Properties, PropertyOrigin,
     keys::{self, ConfigScope},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// The node id of the first dedicated controller.
 pub const FIRST_CONTROLLER: i32 = 101;
@@ -107,8 +105,8 @@ pub struct ClusterSpec {
     #[serde(skip_serializing_if = "is_default")]
     pub properties: PropertyMap,
     /// Properties of single nodes, by node id, as during a rolling configuration change.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub node_properties: BTreeMap<String, PropertyMap>,
+    #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    pub node_properties: SortedMap<String, PropertyMap>,
 }
 
 impl Default for ClusterSpec {
@@ -125,7 +123,7 @@ impl Default for ClusterSpec {
             secured: false,
             delay_us: (100, 1000),
             properties: PropertyMap::new(),
-            node_properties: BTreeMap::new(),
+            node_properties: SortedMap::new(),
         }
     }
 }
@@ -142,7 +140,7 @@ impl ClusterSpec {
 
     /// Returns the ids of all brokers and controllers, in ascending order.
     pub fn nodes(&self) -> Vec<i32> {
-        (1..=self.brokers).chain(self.initial_voters()).collect::<BTreeSet<_>>().into_iter().collect()
+        (1..=self.brokers).chain(self.initial_voters()).collect::<SortedSet<_>>().into_iter().collect()
     }
 
     /// Returns the rack of a node.
@@ -156,7 +154,7 @@ impl ClusterSpec {
     }
 
     /// Returns a node's server properties, without its id, roles, listeners and directories.
-    pub fn properties_of(&self, id: i32) -> BTreeMap<String, String> {
+    pub fn properties_of(&self, id: i32) -> SortedMap<String, String> {
         let rack = self.rack_of(id).map(|rack| ("broker.rack".to_owned(), rack.clone()));
         let own = self.node_properties.get(&id.to_string()).into_iter().flat_map(|own| own.iter());
         let given = self.properties.iter().chain(own).map(|(name, value)| (name.clone(), value.clone()));
@@ -185,7 +183,7 @@ impl ClusterSpec {
     }
 
     /// Returns the names of the server properties that the scenario sets on any node.
-    pub fn property_names(&self) -> BTreeSet<String> {
+    pub fn property_names(&self) -> SortedSet<String> {
         let per_node = self.node_properties.values().flat_map(|own| own.keys());
         self.properties.keys().chain(per_node).cloned().collect()
     }

@@ -1,10 +1,11 @@
 //! Pure. The `[expect]` table: the outcomes with which a run passes.
 
 use crate::{DeliverySemantics, InvalidValue, Scenario, TimeSpan, WorkloadKind, error::unknown};
+use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
-use std::{borrow::Cow, collections::BTreeMap, fmt};
+use std::{borrow::Cow, fmt};
 
 /// An inclusive range of an outcome, in records, partitions or milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,7 +100,7 @@ impl<const IS_TIME: bool> Serialize for Expectation<IS_TIME> {
             Bounds { min, max: Some(max) } if !IS_TIME && min == Some(max) => value(max).serialize(serializer),
             Bounds { min, max } => {
                 let ends = [("min", min), ("max", max)].into_iter().filter_map(|(key, end)| Some((key, value(end?))));
-                ends.collect::<BTreeMap<_, _>>().serialize(serializer)
+                ends.collect::<SortedMap<_, _>>().serialize(serializer)
             }
         }
     }

@@ -7,8 +7,8 @@ use crate::{
     properties::{KeyUse, PropertyOwner},
     topic::is_not_modelled,
 };
+use collections::{SortedMap, SortedSet};
 use metadata::config::file;
-use std::collections::{BTreeMap, BTreeSet};
 
 const NOT_MODELLED: &str = "the run does not model";
 
@@ -65,7 +65,7 @@ impl ScenarioFile {
 pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, ScenarioError> {
     let mut scenario: Scenario =
         toml::from_str(text).map_err(|error| ScenarioError::from_toml(context.name, text, &error))?;
-    let mut loader = Loader { text, context, unused: BTreeMap::new(), origins: BTreeMap::new() };
+    let mut loader = Loader { text, context, unused: SortedMap::new(), origins: SortedMap::new() };
     let cluster = &mut scenario.cluster;
     loader.merge(PropertyOwner::Server, &["cluster"], cluster.config.take(), &mut cluster.properties)?;
     for (id, own) in &mut cluster.node_properties {
@@ -85,7 +85,7 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
     let matrix = std::mem::take(&mut scenario.matrix);
     let variant = |values: Vec<(&str, &str)>| loader.variant(scenario.clone(), &values);
     let variants = matrix.combinations().into_iter().map(variant).collect::<Result<_, _>>()?;
-    let note = |((file, reason), keys): ((String, &str), BTreeSet<String>)| {
+    let note = |((file, reason), keys): ((String, &str), SortedSet<String>)| {
         format!("{file}: {reason} {}", keys.into_iter().collect::<Vec<_>>().join(", "))
     };
     Ok(ScenarioFile { variants, notes: loader.unused.into_iter().map(note).collect() })
@@ -107,9 +107,9 @@ struct Loader<'a> {
     text: &'a str,
     context: &'a FileContext<'a>,
     /// The keys that were dropped, by file and reason.
-    unused: BTreeMap<(String, &'static str), BTreeSet<String>>,
+    unused: SortedMap<(String, &'static str), SortedSet<String>>,
     /// The file and line of each property that came from a properties file, by its path in the scenario.
-    origins: BTreeMap<Vec<String>, (String, usize)>,
+    origins: SortedMap<Vec<String>, (String, usize)>,
 }
 
 impl Loader<'_> {
@@ -167,7 +167,7 @@ impl Loader<'_> {
         let text = (self.context.read)(&config)
             .map_err(|message| self.locate(InvalidValue::at(&[path, &["config"]].concat(), message)))?;
         let error = |line, message| ScenarioError { file: config.clone(), line, message };
-        let overridden: BTreeSet<String> = properties.keys().cloned().collect();
+        let overridden: SortedSet<String> = properties.keys().cloned().collect();
         let lines = file::parse_lines(&text).map_err(|message| error(None, message))?;
         if let Some((line, name, _)) = lines.iter().find(|(_, name, _)| owner.classify(name) == KeyUse::OfOtherClient)
             && !lines.iter().any(|(_, name, _)| owner.is_specific(name))

@@ -6,9 +6,9 @@ use crate::{
     standard::{failover_seconds, quoted},
     topic::check_config,
 };
+use collections::{SortedMap, SortedSet};
 use metadata::config::keys::{self, ConfigScope, KeyTreatment};
 use protocol::wording::counted;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The directory of the scenarios, in the user's project.
 pub const DIRECTORY: &str = "scenarios";
@@ -39,7 +39,7 @@ pub struct ObservedTopic {
     /// The replication factor.
     pub replicas: usize,
     /// The configs that are set on the topic itself.
-    pub configs: BTreeMap<String, String>,
+    pub configs: SortedMap<String, String>,
 }
 
 /// What a running gregor or Kafka reports about itself.
@@ -48,11 +48,11 @@ pub struct ObservedCluster {
     /// Whether the brokers are Apache Kafka's.
     pub is_kafka: bool,
     /// The rack of each broker, by its id.
-    pub brokers: BTreeMap<i32, Option<String>>,
+    pub brokers: SortedMap<i32, Option<String>>,
     /// The ids of the controllers. It is empty if the cluster uses ZooKeeper, or the user may not describe the quorum.
     pub voters: Vec<i32>,
     /// The properties that are set on one broker, in its file or dynamically.
-    pub properties: BTreeMap<String, String>,
+    pub properties: SortedMap<String, String>,
     /// The topics, without internal ones.
     pub topics: Vec<ObservedTopic>,
 }
@@ -105,7 +105,7 @@ fn nodes(observed: &ObservedCluster, notes: &mut Vec<String>) -> ClusterSpec {
         ids => (ids.len().min(CONTROLLERS_MAX), ids.iter().all(|id| observed.brokers.contains_key(id))),
     };
     let one_word = |rack: &String| rack.split_whitespace().collect::<Vec<_>>().join("-");
-    let racks: BTreeSet<String> = observed.brokers.values().flatten().map(one_word).collect();
+    let racks: SortedSet<String> = observed.brokers.values().flatten().map(one_word).collect();
     ClusterSpec {
         brokers: brokers as i32,
         controllers: controllers as i32,
@@ -141,7 +141,7 @@ fn server_properties(observed: &ObservedCluster, brokers: i32, notes: &mut Vec<S
 fn select_topics<'a>(all: &'a [ObservedTopic], notes: &mut Vec<String>) -> Vec<&'a ObservedTopic> {
     let mut topics: Vec<&ObservedTopic> = all.iter().filter(|topic| !topic.name.starts_with("__")).collect();
     topics.sort_by_key(|topic| (topic.name.starts_with('_'), std::cmp::Reverse(topic.partitions), &topic.name));
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let (mut selected, repeats): (Vec<_>, Vec<_>) =
         topics.into_iter().partition(|topic: &&'a ObservedTopic| seen.insert((topic.replicas, &topic.configs)));
     selected.extend(repeats);
@@ -298,7 +298,7 @@ mod tests {
     use super::*;
     use crate::{FileContext, load};
 
-    fn pairs(all: &[(&str, &str)]) -> BTreeMap<String, String> {
+    fn pairs(all: &[(&str, &str)]) -> SortedMap<String, String> {
         all.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 

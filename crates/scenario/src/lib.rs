@@ -45,9 +45,10 @@ pub use topic::TopicSpec;
 pub use transactions::{TransactionProtocol, TransactionSpec};
 pub use workload::{DeliverySemantics, Workload, WorkloadKind};
 
+use collections::SortedSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// A cluster, its clients, a timeline of faults, and what the clients may experience.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -160,7 +161,7 @@ impl Scenario {
     }
 
     /// Returns the topics to which workloads write records without a tag.
-    pub fn untagged_topics(&self) -> BTreeSet<String> {
+    pub fn untagged_topics(&self) -> SortedSet<String> {
         let writes = |load: &&Workload| matches!(load.kind, WorkloadKind::Raw | WorkloadKind::Recreate);
         self.workloads.iter().filter(writes).map(|load| load.topic.clone()).collect()
     }

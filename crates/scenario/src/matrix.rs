@@ -7,16 +7,13 @@ use crate::{
     quantity::Scalar,
     topic::{check_config, is_not_modelled},
 };
+use collections::{SortedMap, SortedSet};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{Error, IntoDeserializer, value},
 };
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-    str::FromStr,
-};
+use std::{borrow::Cow, str::FromStr};
 
 /// The most combinations that a matrix may have.
 const COMBINATIONS_MAX: usize = 256;
@@ -24,7 +21,7 @@ const COMBINATIONS_MAX: usize = 256;
 /// The values to compare, by key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
-pub struct Matrix(pub BTreeMap<String, Vec<String>>);
+pub struct Matrix(pub SortedMap<String, Vec<String>>);
 
 impl Matrix {
     /// Returns each combination as pairs of a key and a value. An empty matrix has one empty combination.
@@ -46,7 +43,7 @@ impl<'de> Deserialize<'de> for Matrix {
         };
         let flat = flatten(toml::Table::deserialize(deserializer)?).map_err(D::Error::custom)?;
         let matrix = Self(flat.into_iter().map(list).collect::<Result<_, String>>().map_err(D::Error::custom)?);
-        if let Some((key, _)) = matrix.0.iter().find(|(_, all)| BTreeSet::from_iter(*all).len() < all.len()) {
+        if let Some((key, _)) = matrix.0.iter().find(|(_, all)| SortedSet::from_iter(*all).len() < all.len()) {
             return Err(D::Error::custom(format!("'{key}' has the same value twice: remove one")));
         }
         if matrix.0.values().map(Vec::len).fold(1, usize::saturating_mul) > COMBINATIONS_MAX {

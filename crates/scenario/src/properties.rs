@@ -1,20 +1,20 @@
 //! Pure. Tables of Kafka properties, and which of their keys a run uses, replaces or does not model.
 
 use crate::{clients, quantity::Scalar};
+use collections::SortedMap;
 use metadata::config::keys::{self, ConfigScope, KeyTreatment};
 use protocol::wording::nearest;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use std::{
     borrow::Cow,
-    collections::BTreeMap,
     ops::{Deref, DerefMut},
 };
 
 /// Kafka properties. In a file, numbers, booleans, lists and keys with dots need no quotes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
-pub struct PropertyMap(BTreeMap<String, String>);
+pub struct PropertyMap(SortedMap<String, String>);
 
 impl PropertyMap {
     /// Returns an empty table.
@@ -29,7 +29,7 @@ impl PropertyMap {
 }
 
 impl Deref for PropertyMap {
-    type Target = BTreeMap<String, String>;
+    type Target = SortedMap<String, String>;
 
     fn deref(&self) -> &Self::Target {
         &self.0
@@ -49,8 +49,8 @@ impl<K: Into<String>, V: ToString> FromIterator<(K, V)> for PropertyMap {
 }
 
 /// Returns the values of a table by their full keys. TOML reads an unquoted key with dots as nested tables.
-pub(crate) fn flatten(table: toml::Table) -> Result<BTreeMap<String, toml::Value>, String> {
-    let mut flat = BTreeMap::new();
+pub(crate) fn flatten(table: toml::Table) -> Result<SortedMap<String, toml::Value>, String> {
+    let mut flat = SortedMap::new();
     for (key, value) in table {
         let entries = match value {
             toml::Value::Table(inner) => {

@@ -6,10 +6,10 @@ use crate::{
     error::unknown,
     fault::TargetKind,
 };
+use collections::SortedMap;
 use protocol::{api, error_code::ErrorCode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// The name under which `expected` lists the lines that the `effects` command prints. No topic can have it.
 pub const EFFECTS: &str = "(effects)";
@@ -27,7 +27,7 @@ pub enum OutputCounts {
     /// The same number for every input.
     Each(u32),
     /// The number for each id. An input that is not listed has none.
-    ById(BTreeMap<String, u32>),
+    ById(SortedMap<String, u32>),
 }
 
 impl TimelineStep {
@@ -208,7 +208,7 @@ impl Scenario {
             number.is_some_and(|number| (1..=self.input_count()).contains(&number)) || service.topic.is_empty()
         };
         let listed = expected.values().filter_map(|it| if let OutputCounts::ById(all) = it { Some(all) } else { None });
-        match listed.flat_map(BTreeMap::keys).find(|id| !is_known(id)) {
+        match listed.flat_map(SortedMap::keys).find(|id| !is_known(id)) {
             Some(id) => Err(format!("no input has the id '{id}': write gr-000001 to gr-{:06}", self.input_count())),
             None => Ok(()),
         }

@@ -1,13 +1,13 @@
 //! Pure. The topics of a scenario.
 
 use crate::{InvalidValue, PropertyMap, Scenario, is_default, is_one, one};
+use collections::SortedMap;
 use metadata::config::{
     keys::{ConfigScope, KeyTreatment},
     values::lookup_key,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// The most partitions that a topic of a scenario may have.
 const PARTITIONS_MAX: i32 = 10_000;
@@ -46,7 +46,7 @@ impl TopicSpec {
     }
 
     /// Returns the configs with which the topic is created.
-    pub fn configs(&self) -> BTreeMap<String, String> {
+    pub fn configs(&self) -> SortedMap<String, String> {
         let min_isr = self.min_insync_replicas.map(|count| ("min.insync.replicas".to_owned(), count.to_string()));
         (*self.properties).clone().into_iter().chain(min_isr).collect()
     }

@@ -7,9 +7,9 @@ use crate::{
     properties::{KeyUse, PropertyOwner},
 };
 use client::consumer::GroupProtocol;
+use collections::SortedMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 const CLIENTS_MAX: i32 = 200;
 const RATE_PER_S: u32 = 20;
@@ -141,7 +141,7 @@ pub struct Workload {
     /// How many outputs each input has, by topic or for `"(effects)"`: `{ invoices = 1 }`, or a table with a number for
     /// each id. By default a run without faults measures this first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expected: Option<BTreeMap<String, OutputCounts>>,
+    pub expected: Option<SortedMap<String, OutputCounts>>,
 }
 
 fn default_rate() -> u32 {

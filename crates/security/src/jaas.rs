@@ -1,12 +1,12 @@
 //! JAAS configuration: the users and passwords in `sasl.jaas.config` or in a JAAS file.
 
 use crate::settings::{JAAS_FILE, SecurityConfigError, SecuritySettings};
-use std::collections::BTreeMap;
+use collections::SortedMap;
 
 const JAAS_CONFIG: &str = "sasl.jaas.config";
 
 /// The options of one login module, such as `username`.
-pub(crate) type LoginOptions = BTreeMap<String, String>;
+pub(crate) type LoginOptions = SortedMap<String, String>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token {
@@ -53,8 +53,8 @@ fn parse(settings: &SecuritySettings, key: &str, mechanism: &str) -> Result<Logi
 }
 
 /// Parses `Name { modules };` repeatedly.
-fn sections(text: &str) -> Option<BTreeMap<String, Vec<(String, LoginOptions)>>> {
-    let (tokens, mut sections) = (tokens(text)?, BTreeMap::new());
+fn sections(text: &str) -> Option<SortedMap<String, Vec<(String, LoginOptions)>>> {
+    let (tokens, mut sections) = (tokens(text)?, SortedMap::new());
     for section in tokens.split(|token| *token == Token::Symbol('}')) {
         match section.strip_prefix(&[Token::Symbol(';')]).unwrap_or(section) {
             [] => {}

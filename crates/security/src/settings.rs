@@ -1,7 +1,8 @@
 //! The `ssl.*` and `sasl.*` configuration of a client, or of one listener with its `listener.name.<name>.` overrides.
 
 use crate::read_file;
-use std::{collections::BTreeMap, fmt, time::Duration};
+use collections::SortedMap;
+use std::{fmt, time::Duration};
 
 /// The key that names a JAAS file. Kafka takes it from the Java system property of the same name.
 pub const JAAS_FILE: &str = "java.security.auth.login.config";
@@ -19,7 +20,7 @@ pub struct SecurityConfigError {
 /// Configuration values by key. `Debug` shows only the keys.
 #[derive(Clone, Default)]
 pub struct SecuritySettings {
-    values: BTreeMap<String, String>,
+    values: SortedMap<String, String>,
     /// The listener's name in lower case, or `None` for a client.
     listener: Option<String>,
 }

@@ -7,11 +7,12 @@ use crate::{
     journal::{EntryKind, Journal},
     oracle::{Breach, Comparison, Mismatch, Observation, inputs_in},
 };
+use collections::SortedSet;
 use history::outcomes::OutcomeName;
 use protocol::wording::{counted_as, plural};
 use scenario::EFFECTS;
 use sim::{external::Paragraph, run::Finding};
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// How many ids a sentence names.
 const IDS_MAX: usize = 4;
@@ -39,7 +40,7 @@ pub struct Explanation {
 
 /// Lists the first of some ids, and counts the rest.
 fn listed<'a>(ids: impl IntoIterator<Item = &'a String>) -> String {
-    let ids: Vec<&str> = ids.into_iter().map(String::as_str).collect::<BTreeSet<_>>().into_iter().collect();
+    let ids: Vec<&str> = ids.into_iter().map(String::as_str).collect::<SortedSet<_>>().into_iter().collect();
     match ids.split_at_checked(IDS_MAX) {
         Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
         _ => ids.join(", "),
@@ -146,7 +147,7 @@ impl Evidence<'_> {
         let (journal, waited) = (self.journal, (self.now - self.journal.progressed_at).as_secs());
         let unprocessed = self.comparison.unprocessed.iter().map(|mismatch| &mismatch.id);
         let undelivered = journal.ids.iter().filter(|id| journal.chances(id) == 0 && !journal.has_passed(id));
-        let waiting: BTreeSet<&String> = unprocessed.chain(undelivered).collect();
+        let waiting: SortedSet<&String> = unprocessed.chain(undelivered).collect();
         let records = match waiting.len() {
             0 => "No input is known to be unprocessed, but the service does not come to rest.".to_owned(),
             count => format!("{count} of {} remain unprocessed: {}.", journal.ids.len(), listed(waiting)),

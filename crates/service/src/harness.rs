@@ -18,6 +18,7 @@ use crate::{
     journal::{EntryKind, Journal, Process},
 };
 use client::{Backoff, Cluster, ClusterOptions, PartitionName};
+use collections::SortedMap;
 use faults::{ArmedFault, Hold};
 use instance::{InstanceAction, InstanceState};
 use protocol::ids::PartitionIndex;
@@ -34,7 +35,6 @@ use sim::{
     world::WorkloadClient,
 };
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -281,7 +281,7 @@ impl Shared {
     }
 
     async fn dispatch(self: Arc<Self>, mut events: mpsc::UnboundedReceiver<HostEvent>) {
-        let mut connections = BTreeMap::new();
+        let mut connections = SortedMap::new();
         while let Some(event) = events.recv().await {
             match event {
                 HostEvent::Opened { connection, instance, broker } => {

@@ -13,6 +13,7 @@ use crate::{
     input,
 };
 use bytes::Bytes;
+use collections::SortedMap;
 use processes::Processes;
 use proxy::{FrameSink, FrameSource, Frames};
 use runtime::{
@@ -22,7 +23,6 @@ use runtime::{
 };
 use scenario::Scenario;
 use std::{
-    collections::BTreeMap,
     io,
     sync::{
         Arc,
@@ -59,7 +59,7 @@ pub struct HostLink {
 struct Sockets {
     events: mpsc::UnboundedSender<HostEvent>,
     /// The queue of responses of each open connection.
-    connections: Lock<BTreeMap<u64, mpsc::UnboundedSender<Bytes>>>,
+    connections: Lock<SortedMap<u64, mpsc::UnboundedSender<Bytes>>>,
     last_id: AtomicU64,
     request_bytes: AtomicUsize,
 }
@@ -75,7 +75,7 @@ impl Host {
         let ((commands, commanded), (reported, events)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let sockets = Arc::new(Sockets {
             events: reported.clone(),
-            connections: Lock::new(LockRank::ServiceHost, BTreeMap::new()),
+            connections: Lock::new(LockRank::ServiceHost, SortedMap::new()),
             last_id: AtomicU64::new(0),
             request_bytes: AtomicUsize::new(0),
         });

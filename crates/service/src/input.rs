@@ -2,10 +2,10 @@
 //!
 //! No schema is needed: an output belongs to each input whose id occurs in its key, its value or a header.
 
+use collections::SortedSet;
 use protocol::record_batch::{RecordHeader, murmur2, partition_for_key};
 use scenario::{Scenario, Workload, json_pointer};
 use serde_json::Value;
-use std::collections::BTreeSet;
 
 /// The header in which each input has its id.
 pub const ID_HEADER: &str = "gregor-id";
@@ -100,7 +100,7 @@ fn record(load: &Workload, (index, number): (u32, u32), keys: &[String], partiti
 }
 
 /// Adds everything in `bytes` that has the form of an id, in either case.
-pub fn scan(bytes: &[u8], found: &mut BTreeSet<String>) {
+pub fn scan(bytes: &[u8], found: &mut SortedSet<String>) {
     let mut start = 0;
     for run in bytes.chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit()) {
         let before = &bytes[start - start.min(PREFIX.len())..start];
@@ -115,8 +115,8 @@ pub fn scan(bytes: &[u8], found: &mut BTreeSet<String>) {
 }
 
 /// Returns everything in a record that has the form of an id.
-pub fn scan_record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
+pub fn scan_record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> SortedSet<String> {
+    let mut found = SortedSet::new();
     let parts = key.into_iter().chain(value).chain(headers.iter().filter_map(|header| header.value.as_deref()));
     parts.for_each(|bytes| scan(bytes, &mut found));
     found
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn scan_finds_both_forms_of_an_id_but_not_longer_numbers() {
-        let mut found = BTreeSet::new();
+        let mut found = SortedSet::new();
         scan(b"GR-000007,{\"n\":1977000012} 19770000130 21977000014 gr-00015 gr-0000161", &mut found);
         assert_eq!(Vec::from_iter(found), [id(7), id(12), id(16)]);
     }

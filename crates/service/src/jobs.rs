@@ -1,6 +1,7 @@
 //! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
 
 use crate::Recording;
+use collections::SortedSet;
 use runtime::{disk::Disk, task::block_on_real};
 use scenario::{Scenario, Variant};
 use sim::{
@@ -12,7 +13,7 @@ use sim::{
         token::SimJob,
     },
 };
-use std::{cell::Cell, collections::BTreeSet, path::Path};
+use std::{cell::Cell, path::Path};
 use tempfile::TempDir;
 
 /// Returns whether a scenario has a service and faults, but does not say which outputs to expect.
@@ -44,7 +45,7 @@ pub fn blame_baseline(outcome: &mut RunOutcome) {
 }
 
 fn describe_filtering(scenario: &Scenario, summary: &ServiceSummary) -> Option<String> {
-    let with_output: BTreeSet<&String> = summary.counts.values().flat_map(|counts| counts.keys()).collect();
+    let with_output: SortedSet<&String> = summary.counts.values().flat_map(|counts| counts.keys()).collect();
     let filtered = scenario.input_count().saturating_sub(with_output.len());
     let applies = filtered > 0 && !with_output.is_empty() && !with_output.iter().any(|id| crate::is_made_up(id));
     applies.then(|| format!("even without faults, {filtered} of the inputs have no output, and count as filtered"))
@@ -74,7 +75,7 @@ pub fn run_here(
         warnings.extend(measured.service.and_then(|summary| describe_filtering(scenario, &summary)));
     }
     let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed))?;
-    let omitted: BTreeSet<_> = outcome.omitted_steps.iter().map(|step| step.split(" (").next()).collect();
+    let omitted: SortedSet<_> = outcome.omitted_steps.iter().map(|step| step.split(" (").next()).collect();
     let is_inconclusive = outcome.failure.is_none() && (1..=omitted.len()).contains(&scenario.timeline.len());
     let summary = outcome.service.get_or_insert_default();
     summary.inconclusive = is_inconclusive.then(|| "the fault never fired".into());

@@ -7,17 +7,14 @@ use crate::{
     input::{self, InputRecord},
 };
 use client::PartitionName;
+use collections::{SortedMap, SortedSet};
 use protocol::{
     api::{self, Api},
     error_code::ErrorCode,
     ids::PartitionIndex,
     record_batch::RecordHeader,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 /// A member that fetches nothing for this long after it has joined has no partitions.
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(2);
@@ -141,7 +138,7 @@ pub struct InstanceStatus {
     pub has_fetched: bool,
     pub joined_at: Option<Duration>,
     /// The partitions that this incarnation has ever fetched.
-    fetched: BTreeSet<PartitionName>,
+    fetched: SortedSet<PartitionName>,
 }
 
 /// How far the service has got in one partition of its input.
@@ -178,15 +175,15 @@ impl PartitionProgress {
 pub struct Journal {
     pub entries: Vec<Entry>,
     /// The ids of all input, including what is not written yet.
-    pub ids: BTreeSet<String>,
-    pub aborted: BTreeSet<String>,
-    pub written: BTreeMap<String, WrittenInput>,
-    pub partitions: BTreeMap<PartitionName, PartitionProgress>,
-    pub instances: BTreeMap<usize, InstanceStatus>,
+    pub ids: SortedSet<String>,
+    pub aborted: SortedSet<String>,
+    pub written: SortedMap<String, WrittenInput>,
+    pub partitions: SortedMap<PartitionName, PartitionProgress>,
+    pub instances: SortedMap<usize, InstanceStatus>,
     /// When the service has first received each input, and how often.
-    pub deliveries: BTreeMap<String, (Duration, u32)>,
+    pub deliveries: SortedMap<String, (Duration, u32)>,
     /// The topics and ids that have been in a Produce request.
-    produced: BTreeSet<(Arc<str>, String)>,
+    produced: SortedSet<(Arc<str>, String)>,
     /// When the service last did anything about its input.
     pub active_at: Duration,
     /// When it last did something that it had not done before.

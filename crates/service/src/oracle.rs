@@ -4,12 +4,10 @@
 //! verdict therefore waits until the service has been quiet for a time that depends on what is at stake.
 
 use crate::{input, journal::Journal};
+use collections::{SortedMap, SortedSet};
 use history::outcomes::{OutcomeName, Outcomes};
 use scenario::{OutputCounts, Scenario};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// How long a service that has committed everything, and whose output is complete, may still add to it.
 pub const QUIET_WHEN_COMPLETE: Duration = Duration::from_millis(250);
@@ -32,7 +30,7 @@ const CLIENT_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const TIMEOUTS_OF_DEAD_PROCESS: Duration = Duration::from_secs(70);
 
 /// The number of outputs for each id, by topic.
-pub type CountsByTopic = BTreeMap<String, BTreeMap<String, u32>>;
+pub type CountsByTopic = SortedMap<String, SortedMap<String, u32>>;
 
 /// A committed record of an output topic, or a line that `effects` has printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,9 +114,9 @@ impl Breach {
 }
 
 /// Returns the value of a service's `expected` that the counts of a run without faults give.
-pub fn expected_outputs(scenario: &Scenario, counts: &CountsByTopic) -> BTreeMap<String, OutputCounts> {
+pub fn expected_outputs(scenario: &Scenario, counts: &CountsByTopic) -> SortedMap<String, OutputCounts> {
     let ids: Vec<String> = (1..=scenario.input_count() as u32).map(input::id).collect();
-    let condensed = |counts: &BTreeMap<String, u32>| match counts.values().next().copied() {
+    let condensed = |counts: &SortedMap<String, u32>| match counts.values().next().copied() {
         Some(first) if counts.keys().eq(&ids) && counts.values().all(|count| *count == first) => {
             OutputCounts::Each(first)
         }
@@ -129,7 +127,7 @@ pub fn expected_outputs(scenario: &Scenario, counts: &CountsByTopic) -> BTreeMap
 
 /// Returns the number of different inputs among mismatches.
 pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
-    mismatches.iter().map(|mismatch| &mismatch.id).collect::<BTreeSet<_>>().len()
+    mismatches.iter().map(|mismatch| &mismatch.id).collect::<SortedSet<_>>().len()
 }
 
 /// Returns how long a service may make no progress. The timeouts that it has to wait for are added.
@@ -144,7 +142,7 @@ impl Comparison {
     pub fn new(scenario: &Scenario, journal: &Journal, observation: &Observation) -> Self {
         let service = scenario.service().expect("the scenario has a service");
         let effects = (!service.effects.is_empty()).then(|| scenario::EFFECTS.to_owned());
-        let counts = service.output.iter().cloned().chain(effects).map(|topic| (topic, BTreeMap::new())).collect();
+        let counts = service.output.iter().cloned().chain(effects).map(|topic| (topic, SortedMap::new())).collect();
         let mut comparison = Self { counts, ..Self::default() };
         for Output { topic, ids, .. } in &observation.outputs {
             for id in ids {
@@ -178,7 +176,7 @@ impl Comparison {
             OutputCounts::ById(counts) => counts.clone(),
         };
         let actual = self.counts.get(topic).cloned().unwrap_or_default();
-        for id in expected.keys().chain(actual.keys()).collect::<BTreeSet<_>>() {
+        for id in expected.keys().chain(actual.keys()).collect::<SortedSet<_>>() {
             let [expected, actual] = [&expected, &actual].map(|counts| counts.get(id).copied().unwrap_or(0));
             let mismatch = Mismatch { id: id.clone(), topic: topic.clone(), expected, actual };
             if actual < expected && journal.has_passed(id) && !is_partial {
@@ -193,7 +191,7 @@ impl Comparison {
         }
     }
 
-    fn find_diverted(&mut self, expected: &BTreeMap<String, OutputCounts>) {
+    fn find_diverted(&mut self, expected: &SortedMap<String, OutputCounts>) {
         let is_unexpected = |topic: &String, id: &String| match expected.get(topic) {
             Some(OutputCounts::Each(count)) => *count == 0,
             Some(OutputCounts::ById(counts)) => counts.get(id).is_none_or(|count| *count == 0),
@@ -211,7 +209,7 @@ impl Comparison {
     /// Returns the inputs without any output that the service has not shown to be finished with. A filter has
     /// committed such an input, or has written the output of a later one.
     pub fn doubtful_inputs<'a>(&self, journal: &'a Journal) -> Vec<&'a String> {
-        let (mut doubtful, mut with_output) = (Vec::new(), BTreeSet::new());
+        let (mut doubtful, mut with_output) = (Vec::new(), SortedSet::new());
         for (id, input) in journal.written.iter().rev().filter(|_| !self.counts.is_empty()) {
             if self.counts.values().any(|counts| counts.contains_key(id)) {
                 with_output.insert(input.tp());
@@ -277,7 +275,7 @@ impl Comparison {
 
     /// Returns whether the service has outputs that could carry ids, but none does.
     pub fn is_empty(&self) -> bool {
-        !self.counts.is_empty() && self.counts.values().all(BTreeMap::is_empty)
+        !self.counts.is_empty() && self.counts.values().all(SortedMap::is_empty)
     }
 
     /// Returns how long a service that has received all input must have been quiet for this to be final, or `None` if
@@ -317,7 +315,7 @@ fn may_still_duplicate(scenario: &Scenario, journal: &Journal) -> bool {
 
 /// Returns whether the outputs of one key are in several partitions of a topic, between which Kafka keeps no order.
 pub fn spreads_keys(journal: &Journal, outputs: &[Output]) -> bool {
-    let mut partitions = BTreeMap::new();
+    let mut partitions = SortedMap::new();
     outputs.iter().any(|Output { topic, partition, ids }| {
         let mut sources =
             ids.iter().filter_map(|id| journal.written.get(id)).map(|input| (input.tp(), &input.record.key));
@@ -328,7 +326,7 @@ pub fn spreads_keys(journal: &Journal, outputs: &[Output]) -> bool {
 /// Returns the first outputs that are behind that of a later input with the same key. Kafka keeps no order between
 /// partitions, so each is checked by itself. Inputs without keys are ordered by their partition.
 fn inversions(journal: &Journal, outputs: &[Output]) -> Vec<Inversion> {
-    let (mut seen, mut latest, mut found) = (BTreeSet::new(), BTreeMap::<_, &String>::new(), Vec::new());
+    let (mut seen, mut latest, mut found) = (SortedSet::new(), SortedMap::<_, &String>::new(), Vec::new());
     for Output { topic, partition, ids } in outputs {
         for id in ids.iter().filter(|id| journal.ids.contains(*id) && seen.insert((topic, *id))) {
             let source = journal.written.get(id).map(|input| (input.tp(), &input.record.key));

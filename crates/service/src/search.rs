@@ -322,7 +322,7 @@ mod tests {
     }
 
     fn profile(responses: &[(&str, u64)]) -> ServiceProfile {
-        let responses: std::collections::BTreeMap<_, _> =
+        let responses: collections::SortedMap<_, _> =
             responses.iter().map(|(api, count)| ((*api).to_owned(), *count)).collect();
         let produce_requests = responses.get("Produce").copied().unwrap_or(0);
         let produced_partitions = vec!["out-0".into(); produce_requests as usize];

@@ -9,12 +9,13 @@
 //! trusted if its count is right: ignoring it would bring deleted records back.
 
 use crate::{error::LogError, recovery::read_if_present};
+use collections::SortedMap;
 use protocol::{
     ids::{Offset, PartitionIndex},
     record_batch::crc32c,
 };
 use runtime::disk::Disk;
-use std::{collections::BTreeMap, fmt::Write};
+use std::fmt::Write;
 
 /// Holds each log's recovery point: the offset below which the log is durable.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
@@ -28,7 +29,7 @@ pub const CLEANER: &str = "cleaner-offset-checkpoint";
 /// The offsets in one checkpoint file, by topic name and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checkpoint {
-    offsets: BTreeMap<(String, PartitionIndex), Offset>,
+    offsets: SortedMap<(String, PartitionIndex), Offset>,
 }
 
 impl Checkpoint {

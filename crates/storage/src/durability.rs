@@ -5,6 +5,7 @@
 //! completion even if its caller stops waiting. If it fails, the log goes offline: an fsync is never retried.
 
 use crate::{error::LogError, event::LogEvent, leader_epochs::LeaderEpochs};
+use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition, WallMillis};
 use runtime::{
     disk::{Disk, File},
@@ -12,7 +13,6 @@ use runtime::{
     task::{self, JoinHandle},
 };
 use std::{
-    collections::BTreeMap,
     fmt,
     future::Future,
     pin::Pin,
@@ -133,7 +133,7 @@ struct FlushState {
     /// The highest recovery point that the checkpoint file may contain.
     recovery_point_max: Offset,
     /// The target offsets of the tasks in flight. A truncation lowers them.
-    running: BTreeMap<u64, Offset>,
+    running: SortedMap<u64, Offset>,
     last_task_id: u64,
     epochs: String,
     epochs_changed: u64,

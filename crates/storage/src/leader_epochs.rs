@@ -158,8 +158,8 @@ impl LeaderEpochs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use collections::SortedMap;
     use proptest::prelude::*;
-    use std::collections::BTreeMap;
 
     fn epochs(entries: &[(i32, i64)]) -> LeaderEpochs {
         let mut epochs = LeaderEpochs::default();
@@ -235,7 +235,7 @@ mod tests {
     }
 
     /// The reference model: computes an epoch's end offset from the epoch of every offset in the log.
-    fn model_end(history: &BTreeMap<i64, i32>, requested: i32, end: i64) -> Option<(i32, i64)> {
+    fn model_end(history: &SortedMap<i64, i32>, requested: i32, end: i64) -> Option<(i32, i64)> {
         let newest = history.values().max()?;
         if requested == *newest {
             return Some((requested, end));
@@ -248,7 +248,7 @@ mod tests {
     proptest! {
         #[test]
         fn epoch_cache_matches_log_after_appends_and_truncations(steps in proptest::collection::vec((0..4i32, 1..5i64, 0..8u8), 1..40), requested in 0..60i32) {
-            let (mut epochs, mut history, mut epoch, mut end) = (LeaderEpochs::default(), BTreeMap::new(), 0, 0i64);
+            let (mut epochs, mut history, mut epoch, mut end) = (LeaderEpochs::default(), SortedMap::new(), 0, 0i64);
             for (epoch_step, count, truncate) in steps {
                 if truncate == 0 {
                     end -= end.min(count);

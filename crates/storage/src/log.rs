@@ -32,15 +32,13 @@ use crate::{
     recovery,
     segment::{Segment, stem},
 };
+use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
 use protocol::record_batch::BatchHeader;
 use runtime::disk::{Disk, File, OpenMode};
-use std::{
-    collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicI64, AtomicU64, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicI64, AtomicU64, Ordering},
 };
 
 pub use deletion::DeletedFiles;
@@ -90,10 +88,10 @@ pub struct Log {
     pub(crate) epochs: LeaderEpochs,
     pub(crate) producers: ProducerState,
     /// The offsets of the producer snapshots in the directory.
-    pub(crate) snapshots: BTreeSet<Offset>,
+    pub(crate) snapshots: SortedSet<Offset>,
     /// An offset in each segment that has aborted transactions, at or below its first ABORT marker. Each was a base
     /// offset, and stays valid when compaction merges segments. Lookups skip all other segments.
-    pub(crate) segments_with_aborts: BTreeSet<Offset>,
+    pub(crate) segments_with_aborts: SortedSet<Offset>,
     pub(crate) durability: Arc<Durability>,
     /// Whether offset gaps between batches are allowed. A marker file in the directory records this.
     pub(crate) gaps: bool,

@@ -12,13 +12,13 @@ mod snapshot;
 
 pub use snapshot::SnapshotError;
 
+use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
     record_batch::{BatchHeader, EndTransactionMarker},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
-use std::collections::BTreeMap;
 
 /// The number of batches per producer that are retained for duplicate detection, which is the maximum that a producer
 /// may have in flight (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
@@ -240,11 +240,11 @@ pub enum AppendDecision {
 /// The state of all producers of one partition, as of one log offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerState {
-    producers: BTreeMap<ProducerId, ProducerEntry>,
+    producers: SortedMap<ProducerId, ProducerEntry>,
     /// Open transactions, by first offset.
-    ongoing: BTreeMap<Offset, ProducerId>,
+    ongoing: SortedMap<Offset, ProducerId>,
     /// Completed transactions whose markers may not be below the high watermark: the marker's offset by first offset.
-    unreplicated: BTreeMap<Offset, Offset>,
+    unreplicated: SortedMap<Offset, Offset>,
     /// The offset after the last one that this state reflects.
     end_offset: Offset,
 }
@@ -348,7 +348,7 @@ impl ProducerState {
         batches: impl Iterator<Item = (&'a BatchHeader, Option<EndTransactionMarker>)>,
     ) -> Result<AppendDecision, ProducerError> {
         let mut batches = batches.filter(|(header, _)| header.has_producer_id()).peekable();
-        let mut touched: BTreeMap<ProducerId, PendingState> = BTreeMap::new();
+        let mut touched: SortedMap<ProducerId, PendingState> = SortedMap::new();
         while let Some((header, marker)) = batches.next() {
             let producer_id = header.producer_id;
             let pending = touched.get(&producer_id).copied().unwrap_or_else(|| self.pending(producer_id));
@@ -508,10 +508,8 @@ impl ProducerState {
     /// Removes the earliest completed transactions, up to the first whose marker is not below `offset`, which must be
     /// safe from truncation. The later ones cannot hold back the last stable offset before that one is removed.
     pub fn remove_transactions_below(&mut self, offset: Offset) {
-        while let Some(earliest) = self.unreplicated.first_entry()
-            && *earliest.get() < offset
-        {
-            earliest.remove();
+        while self.unreplicated.first_key_value().is_some_and(|(_, marker)| *marker < offset) {
+            self.unreplicated.pop_first();
         }
     }
 

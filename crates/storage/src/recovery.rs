@@ -42,12 +42,12 @@ use crate::{
     producer_state::ProducerState,
     segment::{Segment, stem},
 };
+use collections::SortedSet;
 use corruption::{LoadError, LogDefect, repair};
 use partition_metadata::PARTITION_METADATA;
 use protocol::ids::{Offset, TopicPartition, WallMillis};
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
 use std::{
-    collections::BTreeSet,
     io,
     sync::{Arc, atomic::AtomicU64},
 };
@@ -121,8 +121,8 @@ pub(crate) fn empty(
         log_start_offset: Offset::ZERO,
         epochs,
         producers: ProducerState::new(Offset::ZERO),
-        snapshots: BTreeSet::new(),
-        segments_with_aborts: BTreeSet::new(),
+        snapshots: SortedSet::new(),
+        segments_with_aborts: SortedSet::new(),
         durability,
         gaps: false,
         missing: Vec::new(),
@@ -216,10 +216,10 @@ async fn load(
         was_compactable: false,
         is_placeholder: false,
         orphans: Vec::new(),
-        transaction_indexes: BTreeSet::new(),
+        transaction_indexes: SortedSet::new(),
         segments: Vec::new(),
         epochs: LeaderEpochs::default(),
-        snapshots: BTreeSet::new(),
+        snapshots: SortedSet::new(),
         unsynced: Vec::new(),
         dir_changed: false,
         truncation: None,
@@ -270,7 +270,7 @@ struct LogLoader {
     now: WallMillis,
     segments: Vec<Segment>,
     epochs: LeaderEpochs,
-    snapshots: BTreeSet<Offset>,
+    snapshots: SortedSet<Offset>,
     unsynced: Vec<(Offset, File)>,
     dir_changed: bool,
     /// The file to truncate, and its new length.
@@ -295,7 +295,7 @@ struct LogLoader {
     /// Index files whose segments do not exist.
     orphans: Vec<(Offset, String)>,
     /// The base offsets of the segments that have a transaction index or its checksum file.
-    transaction_indexes: BTreeSet<Offset>,
+    transaction_indexes: SortedSet<Offset>,
 }
 
 /// A loaded log, with the truncation and directory changes that must still be made durable.
@@ -402,7 +402,7 @@ impl LogLoader {
             epochs,
             producers,
             snapshots,
-            segments_with_aborts: BTreeSet::new(),
+            segments_with_aborts: SortedSet::new(),
             durability,
             gaps,
             missing,

@@ -17,13 +17,13 @@ use crate::{
     wait_until,
 };
 use client::{ClusterOptions, Connection, ConnectionOptions};
+use collections::{SortedMap, SortedSet};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use protocol::messages::DescribeClusterRequest;
 use runtime::time;
 use scenario::{ClusterSpec, ClusterView, FIRST_CONTROLLER, NodeSelector};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
     sync::Arc,
@@ -397,11 +397,11 @@ impl LocalCluster {
     /// Says why no node matches.
     pub fn resolve(&self, selector: &NodeSelector, view: &ClusterView) -> Result<Vec<i32>, SupervisorError> {
         match selector {
-            NodeSelector::Ids(ids) => BTreeSet::from_iter(ids).into_iter().map(|id| Ok(self.node(*id)?.id)).collect(),
+            NodeSelector::Ids(ids) => SortedSet::from_iter(ids).into_iter().map(|id| Ok(self.node(*id)?.id)).collect(),
             NodeSelector::Rack(name) => {
                 let inside = self.nodes.iter().filter(|node| node.rack.as_ref() == Some(name)).map(|node| node.id);
                 Some(inside.collect::<Vec<_>>()).filter(|ids| !ids.is_empty()).ok_or_else(|| {
-                    let racks = BTreeSet::from_iter(self.nodes.iter().filter_map(|node| node.rack.as_deref()));
+                    let racks = SortedSet::from_iter(self.nodes.iter().filter_map(|node| node.rack.as_deref()));
                     SupervisorError::not_found(match Vec::from_iter(racks).join(", ").as_str() {
                         "" => "the cluster has no racks: create one with --racks a,b,c".to_owned(),
                         racks => format!("there is no rack {name}: the racks are {racks}"),
@@ -443,7 +443,7 @@ impl LocalCluster {
         for node in self.controllers() {
             answers.push(ask(node));
         }
-        let (majority, mut votes) = (answers.len() / 2 + 1, BTreeMap::<i32, Vec<i32>>::new());
+        let (majority, mut votes) = (answers.len() / 2 + 1, SortedMap::<i32, Vec<i32>>::new());
         while let Some((voter, named)) = answers.next().await {
             let Some(named) = named else { continue };
             let voters = votes.entry(named).or_default();

@@ -21,12 +21,13 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{MethodRouter, get, post},
 };
+use collections::SortedMap;
 use extraction::{JsonBody, Parameters, Segments};
 use metadata::config::file::split_list;
 use runtime::{http::origin::foreign_header, task};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 const OPENAPI: &str = include_str!("../openapi.yaml");
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
@@ -169,7 +170,7 @@ struct TopicBody {
     partitions: Option<i32>,
     replication_factor: Option<i16>,
     #[serde(default)]
-    configs: BTreeMap<String, String>,
+    configs: SortedMap<String, String>,
 }
 
 async fn create_topic(State(supervisor): Shared, _: Parameters<NoParameters>, body: JsonBody<TopicBody>) -> Reply {

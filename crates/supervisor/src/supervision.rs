@@ -14,6 +14,7 @@ use crate::{
     proxy::{CLIENTS, FaultStatus, Link, LinkFault, Proxy, links},
 };
 use client::Connection;
+use collections::SortedMap;
 use futures_util::future::try_join_all;
 use runtime::{
     net::Listener,
@@ -22,7 +23,7 @@ use runtime::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc, time::Duration};
+use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 /// How long a cluster may take to bring every replica back into its ISR.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -52,7 +53,7 @@ pub struct Supervisor {
     /// Held while nodes are started. The value says whether they may be.
     starting: AsyncMutex<bool>,
     /// A connection to each broker, because a login takes longer than the checks of a test.
-    connections: Lock<BTreeMap<i32, Connection>>,
+    connections: Lock<SortedMap<i32, Connection>>,
     stop: ShutdownTrigger,
     lock: SupervisorLock,
 }
@@ -85,7 +86,7 @@ impl Supervisor {
             proxy,
             address: format!("http://localhost:{}", listener.local_address().port()),
             starting: AsyncMutex::new(true),
-            connections: Lock::new(LockRank::Supervisor, BTreeMap::new()),
+            connections: Lock::new(LockRank::Supervisor, SortedMap::new()),
             stop,
             lock,
         });
@@ -164,7 +165,7 @@ impl Supervisor {
             "bootstrap_servers": cluster.bootstrap().join(","),
             "http": self.address,
             "directory": text(cluster.folder().to_owned()),
-            "environment": environment.collect::<BTreeMap<_, _>>(),
+            "environment": environment.collect::<SortedMap<_, _>>(),
             "client_properties": cluster.security().client_file().map(text),
             "librdkafka_properties": cluster.security().librdkafka_file().map(text),
             "security_protocol": cluster.security().flags.protocol().name(),
@@ -172,7 +173,7 @@ impl Supervisor {
         })
     }
 
-    fn states(&self) -> BTreeMap<i32, NodeState> {
+    fn states(&self) -> SortedMap<i32, NodeState> {
         let cluster = self.cluster();
         let state = |id: i32| match cluster.process_state(id) {
             NodeState::Running if self.is_isolated(id) => NodeState::Isolated,
@@ -239,7 +240,7 @@ impl Supervisor {
         cluster.wait_for_restarted(ids, &self.states()).await.map(drop)
     }
 
-    fn has_quorum(&self, states: &BTreeMap<i32, NodeState>) -> bool {
+    fn has_quorum(&self, states: &SortedMap<i32, NodeState>) -> bool {
         self.cluster().has_quorum(states)
     }
 

@@ -9,10 +9,10 @@
 //! the groups from such a pipe, and cleans up when it closes.
 
 use crate::cluster::kill_all_in;
+use collections::SortedSet;
 use runtime::task;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::{
-    collections::BTreeSet,
     ffi::OsString,
     fs,
     io::{self, BufRead, Write},
@@ -49,7 +49,7 @@ pub struct Watchdog {
 }
 
 #[derive(Default)]
-struct ProcessGroups(BTreeSet<i32>);
+struct ProcessGroups(SortedSet<i32>);
 
 impl ProcessGroups {
     fn toggle(&mut self, group: i32) {

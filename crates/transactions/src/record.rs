@@ -8,16 +8,14 @@ use crate::{
     shard::StoredTransactions,
 };
 use bytes::{BufMut, Bytes};
+use collections::{SortedMap, SortedSet};
 use instrumentation::mutated;
 use protocol::{
     coordinator::wire::{RecordReader, RecordWriter},
     ids::{PartitionIndex, ProducerEpoch, ProducerId, WallMillis},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 pub use protocol::coordinator::wire::RecordError;
 
@@ -37,7 +35,7 @@ const FIXED_BYTES: usize = 100;
 /// A producer's `transactional.id`.
 pub type TransactionalId = Arc<str>;
 /// A set of partitions, grouped by topic name.
-pub type TransactionPartitions = BTreeMap<Arc<str>, BTreeSet<PartitionIndex>>;
+pub type TransactionPartitions = SortedMap<Arc<str>, SortedSet<PartitionIndex>>;
 
 /// A record of `__transaction_state`. It replaces the whole state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,7 +169,7 @@ fn decode_value(value: &[u8]) -> Result<TransactionMetadata, RecordError> {
         next_producer_id: present(next_id),
         timeout_ms,
         state,
-        partitions: topics.into_iter().flatten().map(|(name, indexes)| (name, BTreeSet::from_iter(indexes))).collect(),
+        partitions: topics.into_iter().flatten().map(|(name, indexes)| (name, SortedSet::from_iter(indexes))).collect(),
         start: (start != -1).then_some(WallMillis(start)),
         last_update,
         version: TransactionVersion::from_level(level).ok_or(RecordError::Malformed)?,

@@ -22,17 +22,15 @@ use crate::{
     metadata::{TransactionMetadata, TransactionState},
     record::{TransactionRecord, TransactionalId},
 };
+use collections::{SortedMap, SortedSet};
 use instrumentation::{reachable, sometimes};
 use protocol::{
     coordinator::CoordinatorTime, error_code::ErrorCode, ids::MonotonicMillis, transaction::ProducerIdAndEpoch,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// The latest value of each transactional id in the log.
-pub type StoredTransactions = BTreeMap<TransactionalId, Arc<TransactionMetadata>>;
+pub type StoredTransactions = SortedMap<TransactionalId, Arc<TransactionMetadata>>;
 
 /// The limits that all shards share.
 #[derive(Clone, Copy, Debug)]
@@ -118,8 +116,8 @@ enum SentEpoch {
 /// The state machine of one `__transaction_state` partition.
 pub struct TransactionShard {
     config: TransactionConfig,
-    ids: BTreeMap<TransactionalId, Entry>,
-    deadlines: BTreeSet<(MonotonicMillis, TransactionalId)>,
+    ids: SortedMap<TransactionalId, Entry>,
+    deadlines: SortedSet<(MonotonicMillis, TransactionalId)>,
     /// The number of ids in each state, by the state's code.
     counts: [usize; TransactionState::ALL.len()],
 }
@@ -137,7 +135,7 @@ impl TransactionShard {
     /// Only here do deadlines depend on a wall clock, and never so that one is further away than its full period: the
     /// timestamps come from the clock of another broker, which may be wrong.
     pub fn new(config: TransactionConfig, stored: StoredTransactions, clock: CoordinatorTime) -> Self {
-        let mut shard = Self { config, ids: BTreeMap::new(), deadlines: BTreeSet::new(), counts: Default::default() };
+        let mut shard = Self { config, ids: SortedMap::new(), deadlines: SortedSet::new(), counts: Default::default() };
         for (id, metadata) in stored {
             let state = metadata.state;
             sometimes!(state == TransactionState::Empty, "transaction coordinator loads state Empty");

@@ -9,8 +9,8 @@ mod checks;
 use super::BatchError;
 use crate::mutants::auto::{self, AutoMutant};
 use checks::{Baseline, Check, Runner};
+use collections::SortedSet;
 use serde::Serialize;
-use std::collections::BTreeSet;
 
 /// How the tests and the seeds did against one mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -130,8 +130,8 @@ fn selection(names: &[String]) -> Result<Vec<&'static AutoMutant>, BatchError> {
 
 /// Fails if the tests were built from other source code than this program, whose mutants they would then not reach.
 fn check_same_source(tests: &[Baseline]) -> Result<(), BatchError> {
-    let known: BTreeSet<&str> = auto::all().iter().map(|mutant| mutant.id).collect();
-    let reached: BTreeSet<&str> = tests.iter().flat_map(|test| &test.reached).map(String::as_str).collect();
+    let known: SortedSet<&str> = auto::all().iter().map(|mutant| mutant.id).collect();
+    let reached: SortedSet<&str> = tests.iter().flat_map(|test| &test.reached).map(String::as_str).collect();
     if reached.is_empty() || !reached.is_subset(&known) {
         return Err(BatchError::Failed(
             "the unit tests have other mutants than this program: use `make auto-mutants`".into(),

@@ -15,12 +15,10 @@ use crate::{
     run::RunOutcome,
     search::token::{SWARM, ScenarioSource, SimJob},
 };
+use collections::SortedSet;
 use runtime::{disk::Disk, task::block_on_real};
 use scenario::{Scenario, Variant};
-use std::{
-    collections::BTreeSet,
-    path::{Component, Path, PathBuf},
-};
+use std::path::{Component, Path, PathBuf};
 
 /// The default directory for the run directories of failed runs.
 pub const RUNS: &str = "gregor-runs";
@@ -106,7 +104,7 @@ pub fn remove_superseded<'a>(
     if !parent.is_dir() {
         return Ok(Vec::new());
     }
-    let runs: BTreeSet<_> = jobs.map(|job| (portable_source(job), job.seed, job.mutant.clone())).collect();
+    let runs: SortedSet<_> = jobs.map(|job| (portable_source(job), job.seed, job.mutant.clone())).collect();
     let disk = Disk::real(parent)?;
     let mut earlier = Vec::new();
     for entry in disk.list("")? {

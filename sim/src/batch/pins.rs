@@ -10,14 +10,11 @@ use crate::{
         token::SimJob,
     },
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-    path::Path,
-};
+use collections::{SortedMap, SortedSet};
+use std::{io, path::Path};
 
 /// The seeds to try for each scenario's source and each mutant that it pins.
-pub type PinSeeds = BTreeMap<(String, String), BTreeSet<u64>>;
+pub type PinSeeds = SortedMap<(String, String), SortedSet<u64>>;
 
 /// Runs each scenario with each of its pinned mutants until a seed catches it, and calls `on_run` with the mutant after
 /// each run. Returns the source and the mutant of each pin that no seed catches.

@@ -1,8 +1,8 @@
 //! Pure. Sampling of the automatic mutants that `#[mutate]` generates, and the reasons why some of them survive.
 
+use collections::SortedMap;
 pub use instrumentation::auto::{AutoMutant, REPORT, REPORT_PREFIX, VARIABLE, all};
 use instrumentation::{fold, name_hash};
-use std::collections::BTreeMap;
 
 /// Returns the automatic mutant with this id.
 pub fn find(id: &str) -> Option<&'static AutoMutant> {
@@ -21,7 +21,7 @@ pub fn sample(mut mutants: Vec<&'static AutoMutant>, count: usize, seed: u64) ->
 }
 
 /// Returns the reason for each mutant that is known to survive, by id.
-pub fn known_survivors() -> BTreeMap<String, String> {
+pub fn known_survivors() -> SortedMap<String, String> {
     toml::from_str(include_str!("survivors.toml")).expect("survivors.toml maps ids to reasons")
 }
 
@@ -30,7 +30,7 @@ pub fn known_survivors() -> BTreeMap<String, String> {
 mod tests {
     use super::*;
 
-    fn ids(mutants: Vec<&'static AutoMutant>) -> std::collections::BTreeSet<&'static str> {
+    fn ids(mutants: Vec<&'static AutoMutant>) -> collections::SortedSet<&'static str> {
         mutants.iter().map(|mutant| mutant.id).collect()
     }
 

@@ -9,10 +9,11 @@ use crate::{
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
+use collections::SortedMap;
 use history::outcomes::MeasuredRecord;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::{collections::BTreeMap, ops::RangeInclusive};
+use std::ops::RangeInclusive;
 use storage::event::LogEvent;
 
 /// A fault, from its start to its end.
@@ -111,11 +112,11 @@ impl PartitionCauses {
 #[derive(Debug, Default)]
 pub struct Causes {
     /// The faults, by id.
-    pub faults: BTreeMap<u32, FaultSpan>,
+    pub faults: SortedMap<u32, FaultSpan>,
     /// The events of each partition.
-    pub partitions: BTreeMap<TopicPartition, PartitionCauses>,
+    pub partitions: SortedMap<TopicPartition, PartitionCauses>,
     /// The time of each node's latest power loss.
-    power_losses: BTreeMap<BrokerId, u64>,
+    power_losses: SortedMap<BrokerId, u64>,
 }
 
 impl Causes {

@@ -2,10 +2,10 @@
 
 use crate::event::{ClientEvent, MemberAction, MemberEvent, PartitionName, observed::AnyEvent};
 use broker::event::{OffsetsAction, ReplicaEvent};
+use collections::SortedSet;
 use controller::event::ControllerEvent;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use runtime::observe::Event;
-use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 mod coordinators;
@@ -46,7 +46,7 @@ pub fn describe(event: AnyEvent<'_>) -> EventText {
     }
 }
 
-fn list(brokers: &BTreeSet<BrokerId>) -> String {
+fn list(brokers: &SortedSet<BrokerId>) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
@@ -229,7 +229,7 @@ fn client(event: &ClientEvent) -> EventText {
 }
 
 fn groups_written(records: &[groups::record::Record], at: Offset, leader_epoch: LeaderEpoch) -> String {
-    let groups: BTreeSet<&str> = records.iter().map(|record| &**record.group()).collect();
+    let groups: SortedSet<&str> = records.iter().map(|record| &**record.group()).collect();
     let groups = groups.into_iter().collect::<Vec<_>>().join(", ");
     format!("writes records of {groups} at offset {at} in epoch {leader_epoch}")
 }

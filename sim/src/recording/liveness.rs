@@ -3,34 +3,32 @@
 //! transaction. Nothing is restarted for a stuck client, so that the check detects it.
 
 use crate::event::{ClientEvent, MemberEvent, RecordTag, TransactionAction, TransactionEvent, observed::AnyEvent};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{Offset, TopicPartition};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// The progress that clients have made in the current liveness check.
 #[derive(Clone, Debug, Default)]
 pub struct ClientLiveness {
     /// The group of each group member, by reader id.
-    groups: BTreeMap<u32, String>,
+    groups: SortedMap<u32, String>,
     /// The first operation number that each producer has sent since the check started.
-    first: BTreeMap<u32, u64>,
+    first: SortedMap<u32, u64>,
     /// The records whose outcome the producer does not know yet, with their topics.
-    pending: BTreeMap<RecordTag, Arc<str>>,
+    pending: SortedMap<RecordTag, Arc<str>>,
     /// The pending records that were sent before the check started.
-    old_pending: BTreeMap<RecordTag, Arc<str>>,
-    acknowledged: BTreeSet<(u32, TopicPartition)>,
-    processed: BTreeSet<(String, TopicPartition)>,
-    read: BTreeSet<(u32, TopicPartition)>,
+    old_pending: SortedMap<RecordTag, Arc<str>>,
+    acknowledged: SortedSet<(u32, TopicPartition)>,
+    processed: SortedSet<(String, TopicPartition)>,
+    read: SortedSet<(u32, TopicPartition)>,
     /// Each reader's position in each partition. It is kept across checks.
-    positions: BTreeMap<(u32, TopicPartition), Offset>,
+    positions: SortedMap<(u32, TopicPartition), Offset>,
     /// The writers that use transactions, with the group of each one that is in a pipeline. It is kept across checks.
-    transactional: BTreeMap<u32, Option<Arc<str>>>,
+    transactional: SortedMap<u32, Option<Arc<str>>>,
     /// The writers whose current transaction has a new record.
-    writing: BTreeSet<u32>,
+    writing: SortedSet<u32>,
     /// The writers that have committed a transaction with a new record.
-    committed: BTreeSet<u32>,
+    committed: SortedSet<u32>,
 }
 
 impl ClientLiveness {

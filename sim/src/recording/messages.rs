@@ -2,8 +2,9 @@
 //! sent and when it arrived.
 
 use super::{RecordedEvent, RecordingEntry};
+use collections::SortedMap;
 use protocol::api::{self, ApiKey};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// One direction of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,11 +55,11 @@ struct Flow {
 /// Finds the message boundaries on every connection.
 #[derive(Clone, Debug, Default)]
 pub struct MessageParser {
-    flows: BTreeMap<FlowId, Flow>,
+    flows: SortedMap<FlowId, Flow>,
     /// The initiator of each connection, which is the side that sends requests.
-    initiators: BTreeMap<u64, i32>,
+    initiators: SortedMap<u64, i32>,
     /// The API key and version of each request that awaits a response, by connection and correlation id.
-    requests: BTreeMap<(u64, i32), (i16, i16)>,
+    requests: SortedMap<(u64, i32), (i16, i16)>,
 }
 
 impl MessageParser {
@@ -122,7 +123,7 @@ struct Deliveries {
 #[derive(Clone, Debug, Default)]
 pub struct MessageTracker {
     parser: MessageParser,
-    deliveries: BTreeMap<FlowId, Deliveries>,
+    deliveries: SortedMap<FlowId, Deliveries>,
 }
 
 impl MessageTracker {

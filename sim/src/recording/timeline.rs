@@ -11,24 +11,24 @@ use crate::{
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use controller::event::ControllerEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of a partition as of its last line in the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct LoggedState {
     leader: Option<BrokerId>,
     leader_epoch: LeaderEpoch,
-    isr: BTreeSet<BrokerId>,
+    isr: SortedSet<BrokerId>,
 }
 
 /// Collects the lines of the timeline from the events of a run.
 #[derive(Default)]
 pub struct Timeline {
     lines: Vec<String>,
-    logged: BTreeMap<TopicPartition, LoggedState>,
+    logged: SortedMap<TopicPartition, LoggedState>,
     active: Option<(i32, u64)>,
     began_at: Option<u64>,
     has_ended: bool,
@@ -40,7 +40,7 @@ impl Timeline {
     pub fn begin(&mut self, now: u64, ledger: &Ledger) {
         self.lines.clear();
         self.began_at = Some(now);
-        let partitions: BTreeSet<TopicPartition> = ledger.image.partitions().map(|(tp, _)| tp).collect();
+        let partitions: SortedSet<TopicPartition> = ledger.image.partitions().map(|(tp, _)| tp).collect();
         self.logged.clear();
         partitions.into_iter().for_each(|partition| self.partition(now, partition, ledger));
     }
@@ -145,6 +145,6 @@ impl Timeline {
     }
 }
 
-fn list(brokers: &BTreeSet<BrokerId>) -> String {
+fn list(brokers: &SortedSet<BrokerId>) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

@@ -13,15 +13,12 @@ use crate::{
     ledger::Ledger,
 };
 use broker::event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use controller::event::ControllerEvent;
 use protocol::{api, ids::BrokerId};
 use scenario::FIRST_CONTROLLER;
 use serde::Serialize;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-    time::Duration,
-};
+use std::{ops::Range, time::Duration};
 
 /// A number of messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -49,7 +46,7 @@ pub struct PeriodTraffic {
     /// The messages to and from any controller.
     pub controllers: Traffic,
     /// The same, by the name of their API.
-    pub controllers_by_api: BTreeMap<String, Traffic>,
+    pub controllers_by_api: SortedMap<String, Traffic>,
     /// The messages to and from any controller, up to the last of the `metadata_updates` or to `heartbeats_after`.
     pub controllers_until_settled: Traffic,
     /// The messages between brokers.
@@ -71,9 +68,9 @@ struct Period {
     /// The time since the start of the timeline.
     range: Range<Duration>,
     measured: PeriodTraffic,
-    connections: BTreeSet<u64>,
+    connections: SortedSet<u64>,
     /// The brokers that have had no heartbeat response from the controller that became active in this period.
-    unanswered: BTreeSet<i32>,
+    unanswered: SortedSet<i32>,
 }
 
 /// Collects a [`PeriodTraffic`] for each period from the events of a run.
@@ -84,7 +81,7 @@ pub struct TrafficMeter {
     /// The highest Raft term in which a controller became active, and that controller.
     active: Option<(u64, i32)>,
     /// The nodes that each fault in progress impairs.
-    faults: BTreeMap<u32, Vec<i32>>,
+    faults: SortedMap<u32, Vec<i32>>,
 }
 
 /// Returns the period that contains the virtual time `at`, and the seconds since its start.
@@ -101,11 +98,11 @@ impl TrafficMeter {
         let period = |range: Range<Duration>| Period {
             measured: PeriodTraffic { seconds: (range.end - range.start).as_secs_f64(), ..PeriodTraffic::default() },
             range,
-            connections: BTreeSet::new(),
-            unanswered: BTreeSet::new(),
+            connections: SortedSet::new(),
+            unanswered: SortedSet::new(),
         };
         let periods = periods.into_iter().map(period).collect();
-        Self { periods, began_at: None, parser: MessageParser::default(), active: None, faults: BTreeMap::new() }
+        Self { periods, began_at: None, parser: MessageParser::default(), active: None, faults: SortedMap::new() }
     }
 
     /// Starts the timeline at the virtual time `now`, in nanoseconds.

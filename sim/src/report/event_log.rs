@@ -5,10 +5,8 @@ use crate::{
     event::FIRST_CLIENT,
     recording::{ProcessState, RecordedEvent, RecordingEntry, RunPhase, SIMULATOR},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Write,
-};
+use collections::{SortedMap, SortedSet};
+use std::fmt::Write;
 
 /// Selects the entries that the event log shows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,7 +29,7 @@ pub fn format_event_log(entries: &[RecordingEntry], filter: &EventLogFilter) -> 
     let is_start = |entry: &RecordingEntry| entry.what == RecordedEvent::Phase { phase: RunPhase::Timeline };
     let begin = entries.iter().position(is_start).unwrap_or(0);
     let began_at = entries.get(begin).map_or(0, |entry| entry.at);
-    let nodes: BTreeSet<i32> = entries
+    let nodes: SortedSet<i32> = entries
         .iter()
         .filter(|entry| matches!(entry.what, RecordedEvent::Process { .. }))
         .map(|entry| entry.node)
@@ -66,7 +64,7 @@ pub fn format_event_log(entries: &[RecordingEntry], filter: &EventLogFilter) -> 
 
 /// Returns the last committed state of each partition in `entries`, which precede the timeline.
 fn initial_states(entries: &[RecordingEntry]) -> Vec<&RecordingEntry> {
-    let mut last: BTreeMap<&str, &RecordingEntry> = BTreeMap::new();
+    let mut last: SortedMap<&str, &RecordingEntry> = SortedMap::new();
     for entry in entries {
         if let RecordedEvent::Committed { partition, .. } = &entry.what {
             last.insert(partition, entry);

@@ -6,10 +6,11 @@ use crate::{
     run::{Finding, RunFailure, RunOutcome},
     search::token::{ReplayToken, SimJob},
 };
+use collections::SortedMap;
 use history::outcomes::Outcomes;
 use scenario::Variant;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, hash::Hasher};
+use std::hash::Hasher;
 
 /// The contents of `run.json`: how to replay the run, its result, and its statistics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -47,9 +48,9 @@ pub struct RunSummary {
     /// The client history, summarized as counts of operation outcomes.
     pub history: String,
     /// The number of injected faults, by kind.
-    pub faults: BTreeMap<String, u64>,
+    pub faults: SortedMap<String, u64>,
     /// The hit count of each coverage point that was reached.
-    pub reached: BTreeMap<String, u64>,
+    pub reached: SortedMap<String, u64>,
     /// What the user's service did, if the scenario has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceSummary>,

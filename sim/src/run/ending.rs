@@ -6,12 +6,12 @@
 use super::*;
 use crate::{ledger::Ledger, recording::liveness::ClientLiveness};
 use client::{IsolationLevel, PartitionName};
+use collections::SortedSet;
 use history::stats::HistoryStats;
 use metadata::{image::PartitionImage, record::ConfigResource};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use runtime::observe::emit;
 use scenario::{AdminOperation, TopicSpec, Workload, WorkloadKind};
-use std::collections::BTreeSet;
 
 /// How long a client may take to make progress once the cluster has recovered. It exceeds the sum of a session timeout,
 /// a rebalance and the longest retry backoff.
@@ -157,14 +157,14 @@ impl Runner {
     }
 
     /// Returns the end offset of each partition's committed log.
-    fn committed_ends(&self) -> BTreeMap<TopicPartition, Offset> {
+    fn committed_ends(&self) -> SortedMap<TopicPartition, Offset> {
         self.cluster.ledger().committed.iter().map(|(tp, committed)| (*tp, committed.log.end())).collect()
     }
 
     /// Describes a client that makes no progress, if there is one. On a topic without a live producer, consumers must
     /// read everything that was written. The clients of a topic are not checked while one of its partitions is
     /// offline, because requests that wait for that partition may block the others.
-    fn stalled_client(&self, running: &RunningClients, written: &BTreeMap<TopicPartition, Offset>) -> Option<String> {
+    fn stalled_client(&self, running: &RunningClients, written: &SortedMap<TopicPartition, Offset>) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
         let (ledger, survivors): (_, &ClientLiveness) = (&shared.checker.ledger, &shared.liveness);
@@ -385,9 +385,9 @@ impl Runner {
         let ledger = self.cluster.ledger();
         for topic in ledger.image.topics() {
             for (partition, state) in topic.partitions() {
-                let isr: BTreeSet<_> = state.isr.iter().collect();
+                let isr: SortedSet<_> = state.isr.iter().collect();
                 let remains = |id: &&BrokerId| !self.cluster.is_lost(id.0);
-                let replicas: BTreeSet<_> = state.replicas.iter().filter(remains).collect();
+                let replicas: SortedSet<_> = state.replicas.iter().filter(remains).collect();
                 if state.leader.is_none() {
                     if self.may_stay_offline(&ledger, state) {
                         continue;

@@ -6,10 +6,11 @@ use crate::{
     recording::causes::{Acknowledgement, Causes, FaultSpan, Leadership, PartitionCauses, Removal, RemovalCause},
 };
 use client::PartitionName;
+use collections::SortedMap;
 use history::outcomes::{MeasuredRecord, Measurements, Outage, OutcomeName};
 use protocol::{ids::TopicPartition, wording::plural};
 use scenario::{DeliverySemantics, Scenario};
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::cmp::Reverse;
 
 /// Shorter outages, in nanoseconds, need no explanation.
 const NOTABLE_OUTAGE_NS: u64 = 1_000_000_000;
@@ -97,7 +98,7 @@ impl Explainer<'_> {
     }
 
     fn affected<'a>(&self, records: &'a [MeasuredRecord]) -> Option<Affected<'a>> {
-        let mut partitions: BTreeMap<PartitionName, Vec<&MeasuredRecord>> = BTreeMap::new();
+        let mut partitions: SortedMap<PartitionName, Vec<&MeasuredRecord>> = SortedMap::new();
         records.iter().for_each(|record| partitions.entry(record.partition.name()).or_default().push(record));
         let others = partitions.len().checked_sub(1)?;
         let (name, mut most) = partitions.into_iter().min_by_key(|(_, records)| Reverse(records.len()))?;
@@ -160,7 +161,7 @@ impl Explainer<'_> {
         let nothing = PartitionCauses::default();
         let partition = self.causes.partitions.get(&lost.tp).unwrap_or(&nothing);
         // Several leaders may have lost records, and each several times. The largest loss is explained.
-        let mut losses = BTreeMap::<_, Vec<(&MeasuredRecord, &Acknowledgement)>>::new();
+        let mut losses = SortedMap::<_, Vec<(&MeasuredRecord, &Acknowledgement)>>::new();
         for record in &lost.records {
             let Some(response) = partition.acknowledgement_of(record) else { continue };
             let removal = record.offset.and_then(|offset| partition.removal_after(response, offset));

@@ -7,16 +7,17 @@ use crate::{
     loading,
 };
 use broker::event::ReplicaEvent;
+use collections::SortedSet;
 use history::outcomes::OutcomeName;
 use protocol::ids::{Offset, TopicId};
 use runtime::sync::{Lock, LockRank};
-use std::{any::Any, collections::BTreeSet};
+use std::any::Any;
 
 #[derive(Default)]
 struct History {
     clients: Vec<(u64, ClientEvent)>,
     /// The node that led each partition, each time that one became its leader.
-    leaders: BTreeMap<(TopicId, i32), Vec<u64>>,
+    leaders: SortedMap<(TopicId, i32), Vec<u64>>,
 }
 
 /// A record that a consumer received.
@@ -58,7 +59,7 @@ impl History {
     }
 
     /// Returns the time and the partition of each of the workloads' events that `pick` accepts.
-    fn sends(&self, pick: fn(&ClientEvent) -> Option<RecordTag>) -> BTreeMap<RecordTag, (u64, (String, i32))> {
+    fn sends(&self, pick: fn(&ClientEvent) -> Option<RecordTag>) -> SortedMap<RecordTag, (u64, (String, i32))> {
         let entry = |(at, event): &(u64, ClientEvent)| {
             let (topic, partition) = event.topic_partition();
             Some((pick(event)?, (*at, (topic.to_owned(), partition.0))))
@@ -66,11 +67,11 @@ impl History {
         self.clients.iter().filter_map(entry).filter(|(tag, _)| tag.writer < RecordTag::DRAIN_WRITER).collect()
     }
 
-    fn sent(&self) -> BTreeMap<RecordTag, (u64, (String, i32))> {
+    fn sent(&self) -> SortedMap<RecordTag, (u64, (String, i32))> {
         self.sends(|event| if let ClientEvent::SendInvoked { tag, .. } = event { Some(*tag) } else { None })
     }
 
-    fn acknowledged(&self) -> BTreeMap<RecordTag, (u64, (String, i32))> {
+    fn acknowledged(&self) -> SortedMap<RecordTag, (u64, (String, i32))> {
         self.sends(|event| if let ClientEvent::SendAcknowledged { tag, .. } = event { Some(*tag) } else { None })
     }
 
@@ -107,7 +108,7 @@ impl History {
             ClientEvent::SendAcknowledged { to, .. } => Some(to.topic_id),
             _ => None,
         };
-        let own: BTreeSet<TopicId> = self.clients.iter().filter_map(topic_id).collect();
+        let own: SortedSet<TopicId> = self.clients.iter().filter_map(topic_id).collect();
         let led = self.leaders.iter().filter(|((topic_id, _), _)| own.contains(topic_id));
         led.map(|(_, nodes)| nodes.windows(2).filter(|pair| pair[0] != pair[1]).count()).sum()
     }
@@ -116,7 +117,7 @@ impl History {
     fn recount(&self, name: OutcomeName) -> u64 {
         let log = self.polls(|reader| reader == ClientEvent::DRAIN);
         let group = self.polls(|reader| (ClientEvent::FIRST_MEMBER..ClientEvent::COMMITTED_DRAIN).contains(&reader));
-        let tags = |polls: &[Poll]| polls.iter().map(|poll| poll.tag).collect::<BTreeSet<_>>();
+        let tags = |polls: &[Poll]| polls.iter().map(|poll| poll.tag).collect::<SortedSet<_>>();
         let (in_log, processed) = (tags(&log), tags(&group));
         let is_reordered = |(at, poll): &(usize, &Poll)| {
             let earlier = || log[..*at].iter().filter(|one| one.partition == poll.partition).map(|one| one.tag);
@@ -131,14 +132,14 @@ impl History {
             // The members stay until they have reached the end of the log.
             OutcomeName::Skipped => in_log.difference(&processed).count(),
             OutcomeName::Reprocessed => {
-                group.len() - group.iter().map(|poll| (poll.offset, poll.tag)).collect::<BTreeSet<_>>().len()
+                group.len() - group.iter().map(|poll| (poll.offset, poll.tag)).collect::<SortedSet<_>>().len()
             }
             OutcomeName::Failed => self.sent().len() - self.acknowledged().len(),
             OutcomeName::WriteOutage => return self.write_outage(),
             OutcomeName::ReadOutage => return self.read_outage(&group),
             OutcomeName::Offline => {
-                let read: BTreeSet<i32> = log.iter().map(|poll| poll.partition.partition.0).collect();
-                self.sent().values().map(|(_, (_, index))| *index).collect::<BTreeSet<_>>().difference(&read).count()
+                let read: SortedSet<i32> = log.iter().map(|poll| poll.partition.partition.0).collect();
+                self.sent().values().map(|(_, (_, index))| *index).collect::<SortedSet<_>>().difference(&read).count()
             }
             OutcomeName::LeaderChanges => self.leader_changes(),
         };
@@ -148,7 +149,7 @@ impl History {
 
 #[test]
 fn each_outcome_is_positive_in_some_scenario_and_equals_its_recount_in_all() {
-    let mut positive = BTreeSet::new();
+    let mut positive = SortedSet::new();
     for name in ["duplicated", "failed", "lost", "offline", "reordered", "reprocessed", "skipped"] {
         let file = format!("{}/../scenarios/outcomes/{name}.toml", env!("CARGO_MANIFEST_DIR"));
         let scenario = loading::load_file(&file).and_then(scenario::ScenarioFile::into_single);
@@ -164,5 +165,5 @@ fn each_outcome_is_positive_in_some_scenario_and_equals_its_recount_in_all() {
             positive.extend((measured > if name.is_time() { 1_000 } else { 0 }).then_some(name));
         }
     }
-    assert_eq!(positive, BTreeSet::from(OutcomeName::ALL));
+    assert_eq!(positive, SortedSet::from(OutcomeName::ALL));
 }

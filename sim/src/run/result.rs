@@ -6,10 +6,10 @@ use crate::{
     external::ServiceSummary,
     recording::{RecordingEntry, traffic::PeriodTraffic},
 };
+use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
 use scenario::MissedExpectation;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -35,20 +35,20 @@ pub struct RunOutcome {
     /// Each optional step that did not happen, with the reason. In a generated timeline, all steps are optional.
     pub omitted_steps: Vec<String>,
     /// How many of those steps the fault budget withheld, by the kind of fault.
-    pub withheld_faults: BTreeMap<String, u64>,
+    pub withheld_faults: SortedMap<String, u64>,
     /// The partitions that could lose committed records without a bug, because the faults exceeded what they tolerate
     /// or an unclean election was permitted.
     pub unguaranteed_partitions: Vec<String>,
     /// How often each exemption excused a failed check, by name.
-    pub exemptions: BTreeMap<String, u64>,
+    pub exemptions: SortedMap<String, u64>,
     /// The lines of the event log.
     pub event_log: Vec<String>,
     /// The number of faults started, by kind.
-    pub faults: BTreeMap<String, u64>,
+    pub faults: SortedMap<String, u64>,
     /// The number of leader changes, including those of internal topics.
     pub leader_changes: u64,
     /// The hit count of each `sometimes!` and `reachable!` that was reached.
-    pub reached: BTreeMap<String, u64>,
+    pub reached: SortedMap<String, u64>,
     /// The number of times that a mutated branch changed a result.
     pub diverged: u64,
     /// A summary of the client history.
@@ -56,7 +56,7 @@ pub struct RunOutcome {
     /// The CPU time of the run's process, in seconds.
     pub cpu_seconds: f64,
     /// For each executed timeline step, by index: the conditions that it could have waited for instead of a time.
-    pub just_true: BTreeMap<usize, Vec<String>>,
+    pub just_true: SortedMap<usize, Vec<String>>,
     /// The events in the range `RunOptions::keep`, as text. The second word of a line is its time since the start of
     /// the first node.
     pub kept: Vec<String>,

@@ -5,9 +5,9 @@ use crate::{
     invariants::RunEnd,
     world::{OVER_BUDGET, RunObservers},
 };
+use collections::SortedMap;
 use history::outcomes::{FinalLog, Measurements, OutcomeName};
 use runtime::simulation::now_ns;
-use std::collections::BTreeMap;
 
 impl Runner {
     pub(super) fn verdict(&mut self, end: &RunEnd) -> RunOutcome {
@@ -62,8 +62,8 @@ impl Runner {
         format!("step {} ({written}) did not happen{when}: {reason}", step + 1)
     }
 
-    fn count_withheld(&self, omitted: &[OmittedStep]) -> BTreeMap<String, u64> {
-        let mut counts = BTreeMap::new();
+    fn count_withheld(&self, omitted: &[OmittedStep]) -> SortedMap<String, u64> {
+        let mut counts = SortedMap::new();
         for OmittedStep { step, .. } in omitted.iter().filter(|omitted| omitted.reason.ends_with(OVER_BUDGET)) {
             *counts.entry(self.scenario.timeline[*step].fault.clone().unwrap_or_default()).or_default() += 1;
         }

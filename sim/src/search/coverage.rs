@@ -6,9 +6,9 @@ use crate::{
     run::{RunOutcome, request_point},
     world::faults,
 };
+use collections::{SortedMap, SortedSet};
 use protocol::api::API_TABLE;
 use runtime::observe::{Site, SiteKind, sites};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of runs from which a sweep fails if it misses a coverage point.
 pub const MIN_RUNS: usize = 2_000;
@@ -31,7 +31,7 @@ const EXEMPT: &[(&str, &str)] = &[
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// The number of runs that reached each point, by name.
-    pub names: BTreeMap<String, u64>,
+    pub names: SortedMap<String, u64>,
     /// The total number of runs.
     pub runs: u64,
 }
@@ -42,8 +42,8 @@ impl Coverage {
         Self::with_required(required(), outcomes)
     }
 
-    fn with_required<'a>(required: BTreeSet<String>, outcomes: impl IntoIterator<Item = &'a RunOutcome>) -> Self {
-        let mut names: BTreeMap<String, u64> = required.into_iter().map(|name| (name, 0)).collect();
+    fn with_required<'a>(required: SortedSet<String>, outcomes: impl IntoIterator<Item = &'a RunOutcome>) -> Self {
+        let mut names: SortedMap<String, u64> = required.into_iter().map(|name| (name, 0)).collect();
         let mut all = 0;
         for outcome in outcomes {
             all += 1;
@@ -82,7 +82,7 @@ fn fault_point(kind: &str) -> String {
 }
 
 /// Returns the names of all coverage points that a search must reach.
-fn required() -> BTreeSet<String> {
+fn required() -> SortedSet<String> {
     let is_point = |site: &Site| matches!(site.kind, SiteKind::Sometimes | SiteKind::Reachable | SiteKind::Buggify);
     let is_required = |site: &Site| EXEMPT.iter().all(|(name, _)| *name != site.name);
     let points =

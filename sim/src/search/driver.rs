@@ -12,9 +12,10 @@ use crate::{
         token::{self, SWARM, ScenarioSource, SimJob},
     },
 };
+use collections::SortedMap;
 use runtime::{disk::Disk, time};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -115,13 +116,13 @@ pub struct JobPlan {
     /// The deadline after which no new job is started.
     pub deadline: Option<time::Instant>,
     /// The run directory that each of these jobs writes.
-    pub folders: BTreeMap<SimJob, PathBuf>,
+    pub folders: SortedMap<SimJob, PathBuf>,
 }
 
 impl JobPlan {
     /// Creates a plan that runs every job once, with at most `parallel` concurrent processes.
     pub fn new(jobs: impl IntoIterator<Item = SimJob> + 'static, parallel: usize) -> Self {
-        let (jobs, folders) = (Box::new(jobs.into_iter()), BTreeMap::new());
+        let (jobs, folders) = (Box::new(jobs.into_iter()), SortedMap::new());
         Self { jobs, parallel: parallel.max(1), twice: false, stop_when_caught: false, deadline: None, folders }
     }
 }
@@ -204,7 +205,7 @@ pub async fn for_each_result(
     let mut progress = JobProgress::default();
     let mut started = Vec::<SimJob>::new();
     let (mut waiting, mut running) = (VecDeque::<(usize, bool)>::new(), Vec::<RunningJob>::new());
-    let mut unpaired: BTreeMap<usize, (bool, RunOutcome)> = BTreeMap::new();
+    let mut unpaired: SortedMap<usize, (bool, RunOutcome)> = SortedMap::new();
     let mut stop = false;
     loop {
         while running.len() < plan.parallel {

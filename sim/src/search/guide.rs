@@ -2,7 +2,8 @@
 //! change the steps of the timeline, their targets, start times and durations, never raw bytes.
 
 use crate::scenario::{Scenario, TimeSpan, TimelineStep};
-use std::{collections::BTreeMap, time::Duration};
+use collections::SortedMap;
+use std::time::Duration;
 
 /// A coverage point is rare until more than this many runs have reached it.
 const RARE_RUNS_MAX: u64 = 3;
@@ -15,7 +16,7 @@ const EARLIEST_STEP: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Default)]
 pub struct SearchGuide {
     corpus: Vec<(Scenario, u64)>,
-    runs: BTreeMap<String, u64>,
+    runs: SortedMap<String, u64>,
 }
 
 /// A random number generator. Each child scenario uses a separate one.

@@ -9,11 +9,9 @@ use crate::{
     run::{FailureKind, RunFailure, RunOutcome},
     scenario::Scenario,
 };
+use collections::SortedMap;
 use serde::Deserialize;
-use std::{
-    collections::{BTreeMap, VecDeque},
-    ops::Range,
-};
+use std::{collections::VecDeque, ops::Range};
 
 /// Returns the failure with which a run catches its mutant: a violation or a missed expectation. A step that did not
 /// happen, or a process that died, says nothing about the mutant.
@@ -63,7 +61,7 @@ pub struct PinSearch {
     started: usize,
     cpu_seconds: f64,
     /// The name of the failure of each seed that awaits its run without the mutant.
-    unverified: BTreeMap<u64, String>,
+    unverified: SortedMap<u64, String>,
 }
 
 impl PinSearch {
@@ -118,7 +116,7 @@ impl RepinScheduler {
             own_seeds: scenario.seeds_or_default(),
             started: 0,
             cpu_seconds: 0.0,
-            unverified: BTreeMap::new(),
+            unverified: SortedMap::new(),
         }));
     }
 

@@ -463,7 +463,7 @@ fn follow_ups(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
+    use collections::SortedSet;
 
     #[test]
     fn generated_scenario_round_trips_through_toml() {
@@ -482,7 +482,7 @@ mod tests {
 
     #[test]
     fn swarm_generates_every_fault_kind() {
-        let drawn: BTreeSet<String> =
+        let drawn: SortedSet<String> =
             (0..200).flat_map(|seed| scenario(seed).timeline).filter_map(|step| step.fault).collect();
         // Generated scenarios lose nodes through the budget `edge`, after their timeline.
         let kinds = faults::all().iter().map(|kind| kind.name).filter(|name| *name != faults::node_loss::KIND.name);
@@ -491,7 +491,7 @@ mod tests {
 
     #[test]
     fn different_seeds_generate_different_scenarios() {
-        let files: BTreeSet<String> =
+        let files: SortedSet<String> =
             (0..100).map(|seed| scenario(seed).to_toml().replace(&format!("{seed:x}"), "")).collect();
         assert_eq!(files.len(), 100);
     }

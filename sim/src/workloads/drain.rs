@@ -11,10 +11,11 @@ use client::{
     consumer::{Consumer, ConsumerOptions},
     producer::{Producer, ProducerOptions, ProducerRecord},
 };
+use collections::SortedMap;
 use history::clients::CommittedReader;
 use protocol::ids::Offset;
 use runtime::{observe, time};
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// The time allowed for the retention change to propagate to the brokers.
 const CONFIG_PROPAGATION: Duration = Duration::from_secs(1);
@@ -39,7 +40,7 @@ pub(super) async fn run(
         }
     }
     let producer = Producer::new(cluster.clone(), ProducerOptions::default());
-    let mut ends: BTreeMap<PartitionName, Offset> = BTreeMap::new();
+    let mut ends: SortedMap<PartitionName, Offset> = SortedMap::new();
     for (operation, partition) in partitions.iter().filter(|name| !lost.contains(name)).enumerate() {
         let tag = RecordTag { writer: RecordTag::DRAIN_WRITER, operation: operation as u64 };
         let to = with_topic_id(&cluster, partition.clone());
@@ -66,7 +67,7 @@ pub(super) async fn run(
 }
 
 /// Reads the partitions from the beginning, until it has received the record at each of the `ends`.
-async fn read_uncommitted(cluster: &Cluster, partitions: &[PartitionName], mut ends: BTreeMap<PartitionName, Offset>) {
+async fn read_uncommitted(cluster: &Cluster, partitions: &[PartitionName], mut ends: SortedMap<PartitionName, Offset>) {
     let consumer = Consumer::new(cluster.clone(), ConsumerOptions::default());
     consumer.assign(partitions.iter().cloned());
     for partition in partitions {
@@ -92,7 +93,7 @@ async fn read_uncommitted(cluster: &Cluster, partitions: &[PartitionName], mut e
 async fn disable_retention(cluster: &Cluster, topics: Vec<String>) -> Result<(), String> {
     let unlimited = ["retention.ms", "retention.bytes"].map(|key| (key.to_string(), AlterConfigOp::Set("-1".into())));
     let changes = topics.into_iter().map(|topic| (ConfigResource::Topic(topic), unlimited.iter().cloned().collect()));
-    let changes: BTreeMap<ConfigResource, _> = changes.collect();
+    let changes: SortedMap<ConfigResource, _> = changes.collect();
     let altered = Admin::new(cluster.clone(), ADMIN_TIMEOUT).incremental_alter_configs(&changes, false).await;
     match altered
         .map_err(|error| error.to_string())?

@@ -14,6 +14,7 @@ use client::{
         OffsetAndMetadata, RebalanceListener, group::ListenerFuture,
     },
 };
+use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex},
@@ -25,7 +26,6 @@ use runtime::{
 };
 use scenario::{DeliverySemantics, Scenario, Workload, WorkloadKind};
 use std::{
-    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -81,9 +81,9 @@ enum CommitMode {
 /// is assigned another member's partitions.
 pub(super) struct GroupProgress {
     /// The highest position reached in each partition that was assigned to any member.
-    read: Lock<BTreeMap<NamedPartition, Offset>>,
+    read: Lock<SortedMap<NamedPartition, Offset>>,
     /// The steady members that have not joined yet, and the partitions for which none has committed yet.
-    awaited: Lock<(i32, BTreeSet<PartitionName>)>,
+    awaited: Lock<(i32, SortedSet<PartitionName>)>,
     /// The workload's topic. A pattern subscription may match others as well.
     topic: String,
     /// The bootstrap addresses and the login of the members.
@@ -106,7 +106,7 @@ pub(super) fn new_progress(scenario: &Scenario, workload: &Workload, cluster: Cl
     let count = scenario.topic(&topic).map_or(0, |topic| topic.partitions);
     let partitions = (0..count).map(|index| PartitionName::new(&topic, PartitionIndex(index))).collect();
     let (read, awaited) = (
-        Lock::new(LockRank::GroupProgress, BTreeMap::new()),
+        Lock::new(LockRank::GroupProgress, SortedMap::new()),
         Lock::new(LockRank::GroupProgress, (members, partitions)),
     );
     Arc::new(GroupProgress { read, awaited, topic, cluster })
@@ -122,7 +122,7 @@ impl GroupProgress {
     /// Returns the current partitions of the group's topics. It uses a separate client, because the members must
     /// discover added partitions without help. The result is empty if the cluster does not respond.
     async fn partitions(&self) -> Vec<NamedPartition> {
-        let mut topics: BTreeSet<Arc<str>> = self.read.lock().keys().map(|at| at.topic.clone()).collect();
+        let mut topics: SortedSet<Arc<str>> = self.read.lock().keys().map(|at| at.topic.clone()).collect();
         topics.insert(self.topic.as_str().into());
         let cluster = Cluster::new(self.cluster.clone());
         let mut all = Vec::new();
@@ -381,7 +381,7 @@ impl MemberProcess {
         let with_text = consumed
             .into_iter()
             .map(|(partition, committed)| (partition, OffsetAndMetadata { metadata: text.clone(), ..committed }));
-        let offsets: BTreeMap<PartitionName, OffsetAndMetadata> = with_text.collect();
+        let offsets: SortedMap<PartitionName, OffsetAndMetadata> = with_text.collect();
         let now = self.consumer.membership();
         self.events.emit(|| MemberAction::CommitInvoked {
             attempt,
@@ -420,7 +420,7 @@ fn generation_of(consumer: &Consumer) -> i32 {
     consumer.membership().map_or(-1, |metadata| metadata.generation.0)
 }
 
-fn reported(offsets: &BTreeMap<PartitionName, OffsetAndMetadata>) -> BTreeMap<PartitionName, (Offset, String)> {
+fn reported(offsets: &SortedMap<PartitionName, OffsetAndMetadata>) -> SortedMap<PartitionName, (Offset, String)> {
     offsets
         .iter()
         .map(|(partition, reported)| (partition.clone(), (reported.offset, reported.metadata.clone())))
@@ -432,7 +432,7 @@ impl EventEmitter {
         observe::emit(|| MemberEvent { member: self.member.clone(), action: what() });
     }
 
-    fn emit_released(&self, partitions: &BTreeSet<PartitionName>, lost: bool) {
+    fn emit_released(&self, partitions: &SortedSet<PartitionName>, lost: bool) {
         self.emit(|| MemberAction::Revoked { partitions: partitions.iter().cloned().collect(), lost });
     }
 }
@@ -441,7 +441,7 @@ impl RebalanceListener for EventEmitter {
     fn on_partitions_assigned<'a>(
         &'a self,
         consumer: &'a Consumer,
-        partitions: &'a BTreeSet<PartitionName>,
+        partitions: &'a SortedSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         let now = consumer.membership();
         self.emit(|| MemberAction::Assigned {
@@ -465,7 +465,7 @@ impl RebalanceListener for EventEmitter {
     fn on_partitions_revoked<'a>(
         &'a self,
         _: &'a Consumer,
-        partitions: &'a BTreeSet<PartitionName>,
+        partitions: &'a SortedSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         Box::pin(async move {
             if self.has_churn && rand::range(0..SLOW_REVOKE_EVERY) == 0 {
@@ -478,7 +478,7 @@ impl RebalanceListener for EventEmitter {
     fn on_partitions_lost<'a>(
         &'a self,
         _: &'a Consumer,
-        partitions: &'a BTreeSet<PartitionName>,
+        partitions: &'a SortedSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         self.emit_released(partitions, true);
         Box::pin(std::future::ready(()))

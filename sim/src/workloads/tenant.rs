@@ -17,9 +17,10 @@ use crate::{
     scenario::Workload,
 };
 use client::{Connection, ConnectionOptions, PartitionName, cluster::Cluster};
+use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId};
 use runtime::{observe, rand, sometimes, sync::Shutdown, time};
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// The timeout for connecting and for a response.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -45,9 +46,9 @@ struct Tenant {
     writer: u32,
     /// The number of requests so far.
     sent: u64,
-    connections: BTreeMap<(&'static str, BrokerId), Connection>,
+    connections: SortedMap<(&'static str, BrokerId), Connection>,
     /// The high watermark in the latest fetch response for each partition.
-    positions: BTreeMap<PartitionIndex, Offset>,
+    positions: SortedMap<PartitionIndex, Offset>,
     /// The id of the session that the latest fetch has opened.
     session_id: Option<i32>,
 }

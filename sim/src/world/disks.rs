@@ -2,12 +2,12 @@
 
 use super::{Absence, OVER_BUDGET, SimCluster, file_kinds::FileKind, refusals::CorruptFile};
 use crate::event::ClusterEvent;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::BrokerId;
 use runtime::{
     observe, simulation,
     simulation::disk::{self, DiskFaults, FileCorruption},
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of bits that are flipped to scramble a file.
 const FLIPS: u64 = 16;
@@ -27,17 +27,17 @@ pub enum DiskSelector {
 #[derive(Default)]
 pub(super) struct DiskFaultState {
     /// The active faults of each host, one entry per fault.
-    active: BTreeMap<i32, Vec<(DiskSelector, DiskFaults)>>,
+    active: SortedMap<i32, Vec<(DiskSelector, DiskFaults)>>,
     /// The faults of each host that may make its process exit at any time.
-    failing: BTreeMap<i32, Vec<IoErrorFault>>,
+    failing: SortedMap<i32, Vec<IoErrorFault>>,
     /// The hosts whose start is deferred until their disks work again.
-    waiting: BTreeSet<i32>,
+    waiting: SortedSet<i32>,
     /// The hosts that currently have another host's disks.
-    pub(super) swapped: BTreeSet<i32>,
+    pub(super) swapped: SortedSet<i32>,
     /// The path of the log directory that each broker leaves out while the fault lasts.
-    pub(super) absent: BTreeMap<i32, (String, Absence)>,
+    pub(super) absent: SortedMap<i32, (String, Absence)>,
     /// The corrupt files of each host that may keep its node from starting.
-    pub(super) corrupt: BTreeMap<i32, Vec<CorruptFile>>,
+    pub(super) corrupt: SortedMap<i32, Vec<CorruptFile>>,
 }
 
 /// A fault that makes disk operations fail, so that the process may exit.
@@ -57,7 +57,7 @@ impl DiskFaultState {
     }
 
     /// Returns the nodes whose process may exit at any time, and for each whether it may lose unsynced data.
-    pub fn at_risk(&self) -> BTreeMap<BrokerId, bool> {
+    pub fn at_risk(&self) -> SortedMap<BrokerId, bool> {
         let failing = self.failing.iter().filter(|(_, faults)| !faults.is_empty());
         failing.map(|(id, faults)| (BrokerId(*id), faults.iter().any(|fault| fault.loses_unsynced))).collect()
     }
@@ -236,7 +236,7 @@ fn lose_files_of(disk: &disk::SimDisk, pick: u64) -> usize {
     let files = disk.files();
     // A producer snapshot cannot be rebuilt once retention has deleted the records.
     let first_segment = format!("/{:020}.log", 0);
-    let complete: BTreeSet<&str> = files.iter().filter_map(|file| file.strip_suffix(&first_segment)).collect();
+    let complete: SortedSet<&str> = files.iter().filter_map(|file| file.strip_suffix(&first_segment)).collect();
     let corrupt = |(at, path): (usize, &String)| {
         let choice = simulation::prf(pick, &[at as u64]);
         let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);

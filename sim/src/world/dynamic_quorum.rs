@@ -5,15 +5,12 @@ use super::{
     nodes::{CONTROLLER_PORT, node_address},
 };
 use client::{Admin, ClientError, Cluster, ClusterOptions};
+use collections::{SortedMap, SortedSet};
 use metadata::image::KRAFT_VERSION;
 use node::{FormatOptions, InitialControllers};
 use protocol::ids::{BrokerId, DirectoryId};
 use runtime::{simulation, sync::watch, time};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    time::Duration,
-};
+use std::{net::IpAddr, time::Duration};
 
 const OPERATOR_ADDRESS: [u8; 4] = [10, 0, 9, 1];
 /// The interval at which the operator compares the voters with the wanted ones.
@@ -21,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether each controller that a fault has touched should vote.
-type WantedVotes = BTreeMap<BrokerId, bool>;
+type WantedVotes = SortedMap<BrokerId, bool>;
 
 /// What the faults have done to a dynamic quorum.
 #[derive(Default)]
@@ -29,12 +26,12 @@ pub(super) struct DynamicQuorum {
     /// The operator's instructions, once there is one.
     wanted: Option<watch::Sender<WantedVotes>>,
     /// The controllers whose disk has had another directory id than the initial one.
-    with_new_directory: BTreeSet<i32>,
+    with_new_directory: SortedSet<i32>,
 }
 
 impl DynamicQuorum {
     /// Returns the controllers that should not vote.
-    fn removed(&self) -> BTreeSet<BrokerId> {
+    fn removed(&self) -> SortedSet<BrokerId> {
         let wanted = self.wanted.as_ref().map(|wanted| wanted.borrow().clone()).unwrap_or_default();
         wanted.into_iter().filter(|(_, votes)| !votes).map(|(id, _)| id).collect()
     }

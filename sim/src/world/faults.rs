@@ -241,13 +241,13 @@ pub fn find(name: &str) -> Option<&'static FaultKind> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
+    use collections::SortedMap;
 
     #[test]
     fn every_fault_of_scenario_files_has_one_implementation_with_its_parameter() {
         let specs = || scenario::fault::ALL.iter().filter(|spec| !spec.needs_service);
-        let named: BTreeMap<_, _> = specs().map(|spec| (spec.name, spec.parameter.is_some())).collect();
-        let built: BTreeMap<_, _> = all().iter().map(|kind| (kind.name, kind.strength.is_some())).collect();
+        let named: SortedMap<_, _> = specs().map(|spec| (spec.name, spec.parameter.is_some())).collect();
+        let built: SortedMap<_, _> = all().iter().map(|kind| (kind.name, kind.strength.is_some())).collect();
         assert_eq!((named.len(), built.len()), (specs().count(), all().len()));
         assert_eq!(named, built);
     }

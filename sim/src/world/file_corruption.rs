@@ -10,6 +10,7 @@ use super::{
     refusals::CorruptFile,
 };
 use crate::event::{ClusterEvent, DiskChange};
+use collections::{SortedMap, SortedSet};
 use protocol::{
     ids::{BrokerId, LeaderEpoch, Offset, TopicPartition},
     record_batch::batches,
@@ -21,7 +22,6 @@ use runtime::{
         prf,
     },
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The start of each field in a batch's header, and the end of the header.
 const FIELD_STARTS: [u64; 14] = [0, 8, 12, 16, 17, 21, 23, 27, 35, 43, 51, 53, 57, 61];
@@ -87,8 +87,8 @@ struct StoredFile {
 ///
 /// # Panics
 /// If a file is of no known kind.
-fn stored_files(disk: &SimDisk) -> BTreeMap<String, Vec<StoredFile>> {
-    let mut found: BTreeMap<String, Vec<StoredFile>> = BTreeMap::new();
+fn stored_files(disk: &SimDisk) -> SortedMap<String, Vec<StoredFile>> {
+    let mut found: SortedMap<String, Vec<StoredFile>> = SortedMap::new();
     for path in disk.files() {
         let kind = FileKind::of(&path).unwrap_or_else(|| panic!("add {path} to sim/src/world/file_kinds.rs"));
         let bytes = disk.written(&path).unwrap_or_default();
@@ -159,7 +159,7 @@ impl SimCluster {
             _ => true,
         };
         let extension = |file: &StoredFile| file.path.rsplit(['.', '/']).next().map(str::to_owned);
-        let extensions = Vec::from_iter(files.iter().filter(is_allowed).map(extension).collect::<BTreeSet<_>>());
+        let extensions = Vec::from_iter(files.iter().filter(is_allowed).map(extension).collect::<SortedSet<_>>());
         let prefers_segment = may_lose_data && choices.one_in(2);
         let chosen = if prefers_segment { Some(Some("log".into())) } else { choices.among(&extensions).cloned() };
         let candidates: Vec<&StoredFile> = files.iter().filter(|file| Some(extension(file)) == chosen).collect();

@@ -88,7 +88,7 @@ impl SimCluster {
 
     fn set_link(&self, from: i32, to: i32) {
         let most =
-            |map: &BTreeMap<(i32, i32), Vec<u64>>| map.get(&(from, to)).and_then(|all| all.iter().max().copied());
+            |map: &SortedMap<(i32, i32), Vec<u64>>| map.get(&(from, to)).and_then(|all| all.iter().max().copied());
         let (least, longest) = self.cluster.delay_us;
         let extra = Duration::from_millis(most(&self.link_delays).unwrap_or(0));
         let config = net::LinkConfig {
@@ -112,7 +112,7 @@ enum LinkState {
     Blocked,
 }
 
-fn count_down(counts: &mut BTreeMap<(i32, i32), u32>, link: (i32, i32)) {
+fn count_down(counts: &mut SortedMap<(i32, i32), u32>, link: (i32, i32)) {
     if let Some(count) = counts.get_mut(&link) {
         *count -= 1;
         if *count == 0 {

@@ -2,15 +2,15 @@
 
 use super::SimCluster;
 use crate::event::{ClusterEvent, DiskChange};
+use collections::SortedMap;
 use metadata::{config::PropertyOrigin, image::METADATA_VERSION_RANGE};
 use protocol::ids::{BrokerId, MetadataOffset};
 use runtime::{observe, simulation, simulation::disk::SimDisk};
 use scenario::VERSION_LIMIT;
-use std::collections::BTreeMap;
 
 /// A point-in-time copy of the metadata disks of all voters.
 pub struct QuorumBackup {
-    disks: BTreeMap<i32, SimDisk>,
+    disks: SortedMap<i32, SimDisk>,
     /// The committed metadata offset at the time of the backup.
     offset: MetadataOffset,
 }

@@ -10,12 +10,13 @@ use crate::{
     ledger::{LogLocations, RoutedEvent},
     recording::{Recorder, messages::FlowId, traffic::TrafficMeter},
 };
+use collections::SortedMap;
 use protocol::{api::ApiKey, ids::BrokerId};
 use runtime::{
     observe::{Event, EventEnvelope, NodeId},
     simulation::net::{NetworkEvent, NetworkEventKind},
 };
-use std::{any::Any, collections::BTreeMap};
+use std::any::Any;
 use storage::event::LocatedLogEvent;
 
 /// The observers of a run, shared between the event subscriber and the harness.
@@ -42,7 +43,7 @@ pub struct RunObservers {
     /// The locations of the logs, if brokers have several log directories.
     pub(super) locations: Option<LogLocations>,
     /// Maps the runtime's node ids to the ids of cluster nodes and clients.
-    pub(super) ids: BTreeMap<NodeId, i32>,
+    pub(super) ids: SortedMap<NodeId, i32>,
 }
 
 impl RunObservers {

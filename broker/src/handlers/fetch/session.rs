@@ -12,6 +12,7 @@ use crate::{
     handlers::{Services, locate::TopicRef},
     partition::{context::monotonic_now, fetching::LogReadResult},
 };
+use collections::SortedSet;
 use metadata::image::Image;
 use protocol::{
     error_code::ErrorCode,
@@ -20,7 +21,6 @@ use protocol::{
 };
 use requests::{authorizer::AclOperation, context::RequestContext};
 use runtime::{buggify, rand, reachable};
-use std::collections::BTreeSet;
 
 /// Applies the request to its session, and returns the partitions to read.
 pub(super) fn resolve(
@@ -39,7 +39,7 @@ pub(super) fn resolve(
     }
     // Drop duplicate partitions, as `FetchRequest.fetchData` does: each entry costs a log lookup.
     if !entries.is_sorted_by(|(one, _), (next, _)| one < next) {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         entries.retain(|(tp, _)| seen.insert(tp.clone()));
     }
     let mut forgotten = Vec::new();

@@ -5,17 +5,17 @@ mod roles;
 
 use super::*;
 use crate::partition::isr::{IsrErrorAction, IsrResponse, error_action};
+use collections::SortedMap;
 use proptest::prelude::*;
 use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerEpoch;
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
 const LAG_MAX: Duration = Duration::from_secs(30);
 
 /// Each broker's epoch and whether it is active, and the broker whose replica is offline.
 #[derive(Clone, Debug)]
-struct Cluster(BTreeMap<BrokerId, (BrokerEpoch, bool)>, Option<BrokerId>);
+struct Cluster(SortedMap<BrokerId, (BrokerEpoch, bool)>, Option<BrokerId>);
 
 impl Cluster {
     fn with_brokers(brokers: impl IntoIterator<Item = i32>) -> Self {
@@ -616,13 +616,13 @@ fn step() -> impl Strategy<Value = Step> {
 /// A model of the controller's state for this partition, and of the followers' actual logs.
 struct Model {
     fixture: Fixture,
-    isr: BTreeSet<BrokerId>,
+    isr: SortedSet<BrokerId>,
     partition_epoch: PartitionEpoch,
     /// Proposals in flight to the controller, and responses in flight to the leader.
     sent: Vec<IsrProposal>,
     responses: Vec<(IsrProposal, IsrResponse)>,
     log_ends: [i64; 2],
-    registrations: BTreeMap<BrokerId, (BrokerEpoch, bool)>,
+    registrations: SortedMap<BrokerId, (BrokerEpoch, bool)>,
     highest: Offset,
 }
 

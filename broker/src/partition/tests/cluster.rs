@@ -39,7 +39,7 @@ struct Node {
 struct TestCluster {
     /// The controller's committed metadata.
     image: Image,
-    nodes: BTreeMap<BrokerId, Node>,
+    nodes: SortedMap<BrokerId, Node>,
     elections: Vec<PendingElection>,
     in_flight: Vec<InFlightFetch>,
     /// In-flight proposals and responses, each with the leader's id and incarnation.
@@ -47,7 +47,7 @@ struct TestCluster {
     responses: Vec<(BrokerId, u64, IsrProposal, IsrResponse)>,
     waiting: Vec<(Offset, u64, purgatory::DelayedProduce)>,
     /// The acknowledged values, by offset.
-    acknowledged: BTreeMap<Offset, u64>,
+    acknowledged: SortedMap<Offset, u64>,
     produced: u64,
 }
 
@@ -74,9 +74,9 @@ impl Node {
     }
 
     /// Returns the leader epoch and the value of each record in the log, by offset.
-    fn contents(&self) -> BTreeMap<Offset, (LeaderEpoch, u64)> {
+    fn contents(&self) -> SortedMap<Offset, (LeaderEpoch, u64)> {
         let replica = self.partition.replica.lock();
-        let mut contents = BTreeMap::new();
+        let mut contents = SortedMap::new();
         let mut from = replica.log.log_start_offset();
         while from < replica.log.log_end_offset() {
             let found = replica.log.read(from, Offset(i64::MAX), 1 << 20, true).unwrap();
@@ -110,7 +110,7 @@ impl TestCluster {
             partition_epoch: PartitionEpoch(0),
             leader_recovery_state: LeaderRecoveryState::Recovered,
         });
-        let mut nodes = BTreeMap::new();
+        let mut nodes = SortedMap::new();
         for id in REPLICAS {
             nodes.insert(id, Node::start(id, simulated::SimDisk::new(id.0 as u64), 0).await);
         }
@@ -122,7 +122,7 @@ impl TestCluster {
             proposed: Vec::new(),
             responses: Vec::new(),
             waiting: Vec::new(),
-            acknowledged: BTreeMap::new(),
+            acknowledged: SortedMap::new(),
             produced: 0,
         }
     }
@@ -456,8 +456,8 @@ impl TestCluster {
             self.collect_acknowledgements()?;
             time::sleep(Duration::from_millis(200)).await;
         }
-        let isr: BTreeSet<BrokerId> = self.state().isr.into_iter().collect();
-        if isr != BTreeSet::from(REPLICAS) {
+        let isr: SortedSet<BrokerId> = self.state().isr.into_iter().collect();
+        if isr != SortedSet::from(REPLICAS) {
             return Err(format!("the final ISR is only {isr:?}"));
         }
         let newest = self.waiting.iter().map(|(offset, ..)| *offset).min();
@@ -504,7 +504,7 @@ async fn scenario() -> Result<(usize, u64), Violation> {
 
 #[test]
 fn elected_leader_has_all_acknowledged_records_under_random_faults() {
-    let (mut acknowledged, mut produced, mut reached) = (0, 0, BTreeSet::new());
+    let (mut acknowledged, mut produced, mut reached) = (0, 0, SortedSet::new());
     for seed in 0..150 {
         let outcome = simulate(seed, SimOptions::default(), scenario);
         reached.extend(outcome.reached.into_keys());

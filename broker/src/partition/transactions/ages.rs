@@ -4,15 +4,15 @@
 //! keeps writing hides a hanging transaction. The ages here come from periodic checks and the monotonic clock. They
 //! are lower bounds, and start again when the broker restarts.
 
+use collections::SortedMap;
 use protocol::ids::{MonotonicMillis, Offset, ProducerId};
-use std::collections::BTreeMap;
 
 /// Identifies a transaction in one partition by its first offset and its producer.
 pub(super) type TransactionKey = (Offset, ProducerId);
 
 /// The transactions that were open at the last check.
 #[derive(Default)]
-pub(super) struct TransactionAges(BTreeMap<TransactionKey, Age>);
+pub(super) struct TransactionAges(SortedMap<TransactionKey, Age>);
 
 #[derive(Clone, Copy)]
 struct Age {

@@ -2,9 +2,9 @@
 //! the sequence numbers that producers will retry, and the last decision of each producer. None of it is durable.
 
 use super::ages::TransactionAges;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{CoordinatorEpoch, MonotonicMillis, Offset, ProducerEpoch, ProducerId, Sequence};
 use protocol::transaction::{ProducerIdAndEpoch, TransactionVersion};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The minimum time for which a tentative sequence or a decision is kept: the default `transaction.max.timeout.ms`.
 const RETENTION_MS: u64 = 15 * 60 * 1_000;
@@ -20,10 +20,10 @@ pub(super) type DecisionOrder = (CoordinatorEpoch, Offset);
 /// The in-memory transaction state of one replica. It allocates nothing until a transactional producer writes.
 #[derive(Default)]
 pub(in crate::partition) struct LeaderTransactions {
-    guards: BTreeSet<GuardKey>,
+    guards: SortedSet<GuardKey>,
     guards_issued: u64,
-    tentative: BTreeMap<ProducerId, TentativeSequence>,
-    decisions: BTreeMap<ProducerId, AppendedDecision>,
+    tentative: SortedMap<ProducerId, TentativeSequence>,
+    decisions: SortedMap<ProducerId, AppendedDecision>,
     pub(super) ages: TransactionAges,
 }
 

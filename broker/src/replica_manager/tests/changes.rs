@@ -116,7 +116,7 @@ fn follower_of_idle_partition_leaves_isr_once_it_lags() {
             assert!(proposals.try_recv().is_err(), "the follower was caught up a moment ago");
             time::sleep(broker.partitions().context().lag_max + Duration::from_secs(1)).await;
             broker.partitions().tick();
-            assert_eq!(proposals.try_recv().unwrap().proposal.isr(), BTreeSet::from([LOCAL]));
+            assert_eq!(proposals.try_recv().unwrap().proposal.isr(), SortedSet::from([LOCAL]));
         });
     }
 }

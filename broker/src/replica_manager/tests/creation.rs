@@ -51,7 +51,7 @@ fn only_one_replica_starts_empty_when_all_directories_are_missing() {
             directories: Vec::new(),
             fenced: true,
             controlled_shutdown: false,
-            features: BTreeMap::new(),
+            features: SortedMap::new(),
         }]);
         for (topic, last_leader) in [(1, LOCAL), (2, BrokerId(2))] {
             let partition = Record::Partition {

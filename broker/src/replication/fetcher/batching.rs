@@ -49,7 +49,7 @@ fn interval_nanos(is_new: bool, partitions: usize) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
+    use collections::SortedSet;
 
     /// Returns the number of distinct first-fetch times of 1,000 partitions that are added 1 ms apart.
     fn fetches(is_new: bool, partitions: usize) -> usize {
@@ -60,7 +60,7 @@ mod tests {
             assert!(now <= at && at.as_nanos() - now.as_nanos() < INTERVAL_NANOS_MAX);
             at
         });
-        fetches.collect::<BTreeSet<_>>().len()
+        fetches.collect::<SortedSet<_>>().len()
     }
 
     #[test]

@@ -10,11 +10,11 @@ use crate::partition::state::FollowerPosition;
 use crate::partition::{Partition, STALL_POLL_INTERVAL};
 use crate::replication::session::FetchSessionHandler;
 use crate::throttle::Throttle;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 use runtime::reachable;
 use runtime::sync::{Lock, LockRank, Notify};
 use runtime::time::{self, Instant};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,9 +32,9 @@ pub struct FetcherPartitions {
 
 #[derive(Default)]
 struct PartitionMap {
-    states: BTreeMap<TopicPartition, FetchState>,
+    states: SortedMap<TopicPartition, FetchState>,
     /// The partitions that are not idle, and those that were removed since the last visit.
-    active: BTreeSet<TopicPartition>,
+    active: SortedSet<TopicPartition>,
     /// The only fetcher that may visit the partitions, because they are idle with respect to its session.
     owner: FetcherId,
 }

@@ -4,11 +4,11 @@ use crate::ClientError;
 use crate::PartitionName;
 use crate::consumer::MemberId;
 use crate::consumer::consumer_protocol::{PROTOCOL_TYPE, decode_assignment};
+use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{StrBytes, consumer_group_describe_response, describe_groups_response};
-use std::collections::BTreeSet;
 use std::fmt;
 
 /// The rebalance protocol of a group (Kafka's `GroupType`).
@@ -191,9 +191,9 @@ pub struct MemberDescription {
     /// The host from which the member connected.
     pub client_host: String,
     /// The current assignment. Empty while a classic group rebalances, and for members that are not consumers.
-    pub assignment: BTreeSet<PartitionName>,
+    pub assignment: SortedSet<PartitionName>,
     /// The target assignment. Only for the consumer protocol.
-    pub target_assignment: Option<BTreeSet<PartitionName>>,
+    pub target_assignment: Option<SortedSet<PartitionName>>,
     /// The member epoch. Only for the consumer protocol.
     pub member_epoch: Option<DescribedMemberEpoch>,
     /// Whether a member of a consumer group uses the consumer protocol rather than the classic one; `None` if that is
@@ -221,7 +221,7 @@ impl GroupDescription {
             // The assignment is opaque to the coordinator, so it may be malformed: report it as empty.
             assignment: match is_consumer_group {
                 true => decode_assignment(&member.member_assignment).unwrap_or_default(),
-                false => BTreeSet::new(),
+                false => SortedSet::new(),
             },
             target_assignment: None,
             member_epoch: None,
@@ -274,7 +274,7 @@ impl GroupDescription {
     }
 }
 
-fn partitions(assignment: &consumer_group_describe_response::Assignment) -> BTreeSet<PartitionName> {
+fn partitions(assignment: &consumer_group_describe_response::Assignment) -> SortedSet<PartitionName> {
     let topics = assignment.topic_partitions.iter();
     let named = topics.flat_map(|topic| {
         let name = |index: &i32| PartitionName::new(topic.topic_name.as_str(), PartitionIndex(*index));

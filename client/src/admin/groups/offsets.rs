@@ -7,6 +7,7 @@ use crate::admin::Admin;
 use crate::consumer::OffsetAndMetadata;
 use crate::consumer::group::offset_commit::{OffsetMap, commit_topics};
 use crate::wire::{by_topic, text};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -15,7 +16,6 @@ use protocol::messages::{
     OffsetFetchResponse,
 };
 use runtime::time;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The last version of OffsetCommit and OffsetFetch that identifies topics by name.
 const TOPIC_NAMES_UNTIL: i16 = 9;
@@ -25,7 +25,7 @@ const BATCHED_MIN_VERSION: i16 = 8;
 const NO_GENERATION: i32 = -1;
 
 /// The result for each partition of an offset commit or deletion.
-pub type PartitionResults = BTreeMap<PartitionName, Result<(), ClientError>>;
+pub type PartitionResults = SortedMap<PartitionName, Result<(), ClientError>>;
 
 impl Admin {
     /// Returns the committed offsets of each group for all partitions (OffsetFetch, KIP-709). A nonexistent group has
@@ -33,7 +33,7 @@ impl Admin {
     ///
     /// # Errors
     /// Errors are returned per group.
-    pub async fn list_group_offsets(&self, groups: &BTreeSet<String>) -> AdminResults<OffsetMap> {
+    pub async fn list_group_offsets(&self, groups: &SortedSet<String>) -> AdminResults<OffsetMap> {
         self.call_coordinators(&ListGroupOffsetsHandler, groups, time::now() + self.timeout).await
     }
 
@@ -57,14 +57,14 @@ impl Admin {
     pub async fn delete_group_offsets(
         &self,
         group: &str,
-        partitions: &BTreeSet<PartitionName>,
+        partitions: &SortedSet<PartitionName>,
     ) -> Result<PartitionResults, ClientError> {
         self.call_for_group(&DeleteGroupOffsetsHandler { partitions }, group).await
     }
 
     async fn call_for_group<Q: AdminApiHandler>(&self, handler: &Q, group: &str) -> Result<Q::Output, ClientError> {
         let deadline = time::now() + self.timeout;
-        let mut results = self.call_coordinators(handler, &BTreeSet::from([group.to_owned()]), deadline).await;
+        let mut results = self.call_coordinators(handler, &SortedSet::from([group.to_owned()]), deadline).await;
         results.remove(group).expect("every requested group has a result")
     }
 }
@@ -182,7 +182,7 @@ impl AdminApiHandler for AlterGroupOffsetsHandler<'_> {
 }
 
 struct DeleteGroupOffsetsHandler<'a> {
-    partitions: &'a BTreeSet<PartitionName>,
+    partitions: &'a SortedSet<PartitionName>,
 }
 
 impl AdminApiHandler for DeleteGroupOffsetsHandler<'_> {
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn offset_requests_encode_in_every_supported_version() {
-        let partitions = BTreeSet::from([PartitionName::new("t", PartitionIndex(1))]);
+        let partitions = SortedSet::from([PartitionName::new("t", PartitionIndex(1))]);
         let committed = OffsetAndMetadata { offset: Offset(7), leader_epoch: None, metadata: String::new() };
         let offsets = OffsetMap::from([(PartitionName::new("t", PartitionIndex(1)), committed)]);
         assert_encodes_in_every_version(&AlterGroupOffsetsHandler { offsets: &offsets });

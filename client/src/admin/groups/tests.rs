@@ -22,7 +22,7 @@ fn orders(partition: i32) -> PartitionName {
     PartitionName::new(TOPIC, PartitionIndex(partition))
 }
 
-fn names<const N: usize>(groups: [&str; N]) -> BTreeSet<String> {
+fn names<const N: usize>(groups: [&str; N]) -> SortedSet<String> {
     groups.map(String::from).into()
 }
 
@@ -53,7 +53,7 @@ fn admin_lists_and_describes_group_despite_coordinator_errors() {
         let cluster = FakeCluster::start(3, 2).await;
         cluster.group(|group| group.coordinator = BrokerId(3));
         let admin = admin(&cluster);
-        assert_eq!(admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await, Ok(Vec::new()));
+        assert_eq!(admin.list_groups(&SortedSet::new(), &SortedSet::new()).await, Ok(Vec::new()));
         let absent = admin.describe_groups(&names([GROUP])).await;
         assert_eq!(code_of(&absent[GROUP]), Some(ErrorCode::GroupIdNotFound));
         let consumer = member(&cluster).await;
@@ -61,10 +61,10 @@ fn admin_lists_and_describes_group_despite_coordinator_errors() {
             api::LIST_GROUPS,
             [RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress), RequestFault::Disconnect],
         );
-        let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.expect("the broker responds");
+        let listed = admin.list_groups(&SortedSet::new(), &SortedSet::new()).await.expect("the broker responds");
         let listed: Vec<_> = listed.iter().map(|group| (&*group.group_id, &group.state, &group.group_type)).collect();
         assert_eq!(listed, [(GROUP, &Some(GroupState::Stable), &Some(GroupType::Classic))]);
-        let empty = admin.list_groups(&BTreeSet::from([GroupState::Empty]), &BTreeSet::new()).await;
+        let empty = admin.list_groups(&SortedSet::from([GroupState::Empty]), &SortedSet::new()).await;
         assert_eq!(empty, Ok(Vec::new()));
         cluster.inject(
             api::FIND_COORDINATOR,
@@ -115,7 +115,7 @@ fn repeated_offset_or_group_deletion_returns_group_id_not_found() {
         let offsets = OffsetMap::from([(orders(0), at(7))]);
         admin.alter_group_offsets(GROUP, &offsets).await.expect("the broker responds");
         cluster.inject(api::OFFSET_DELETE, [RequestFault::Reject(ErrorCode::NotCoordinator)]);
-        let both = BTreeSet::from([orders(0), orders(1)]);
+        let both = SortedSet::from([orders(0), orders(1)]);
         let deleted = admin.delete_group_offsets(GROUP, &both).await.expect("the broker responds");
         assert_eq!(deleted[&orders(0)], Ok(()));
         assert_eq!(code_of(&deleted[&orders(1)]), Some(ErrorCode::UnknownTopicOrPartition));
@@ -168,7 +168,7 @@ fn admin_returns_timestamp_of_first_unread_record_per_partition() {
             let batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
             cluster.append(PartitionIndex(partition), &batch);
         }
-        let ranges = BTreeMap::from([
+        let ranges = SortedMap::from([
             (orders(0), Offset(0)..Offset(5)),
             (orders(1), Offset(3)..Offset(5)),
             (orders(2), Offset(5)..Offset(5)),

@@ -7,13 +7,13 @@
 use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subscribed_partitions};
 use crate::PartitionName;
 use crate::consumer::membership::Generation;
-use std::collections::{BTreeMap, BTreeSet};
+use collections::{SortedMap, SortedSet};
 
 /// Computes the assignment, then withholds the partitions that another member must revoke first.
 pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> GroupAssignment {
     let partitions = subscribed_partitions(members, counts);
     let before = owners(members, &partitions);
-    let mut builder = AssignmentBuilder { members, loads: vec![0; members.len()], owner: BTreeMap::new() };
+    let mut builder = AssignmentBuilder { members, loads: vec![0; members.len()], owner: SortedMap::new() };
     for (partition, owner) in &before {
         builder.assign_to(partition, *owner);
     }
@@ -35,15 +35,15 @@ pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> Group
 
 /// Returns the current owner of each partition. If several members claim one, the highest generation wins; after a tie
 /// the partition has no owner (`AbstractStickyAssignor`).
-fn owners(members: &[&MemberInfo], partitions: &[PartitionName]) -> BTreeMap<PartitionName, usize> {
-    let mut claims: BTreeMap<&PartitionName, Vec<(Generation, usize)>> = BTreeMap::new();
+fn owners(members: &[&MemberInfo], partitions: &[PartitionName]) -> SortedMap<PartitionName, usize> {
+    let mut claims: SortedMap<&PartitionName, Vec<(Generation, usize)>> = SortedMap::new();
     for (index, member) in members.iter().enumerate() {
         let generation = generation_of(member);
         for partition in member.subscription.owned.iter().filter(|partition| member.subscribes_to(partition)) {
             claims.entry(partition).or_default().push((generation, index));
         }
     }
-    let mut owners = BTreeMap::new();
+    let mut owners = SortedMap::new();
     for partition in partitions {
         let Some(claims) = claims.get(partition) else { continue };
         let latest = claims.iter().map(|(generation, _)| *generation).max();
@@ -68,7 +68,7 @@ fn generation_of(member: &MemberInfo) -> Generation {
 struct AssignmentBuilder<'a> {
     members: &'a [&'a MemberInfo],
     loads: Vec<usize>,
-    owner: BTreeMap<PartitionName, usize>,
+    owner: SortedMap<PartitionName, usize>,
 }
 
 impl AssignmentBuilder<'_> {
@@ -116,8 +116,12 @@ impl AssignmentBuilder<'_> {
 /// Removes the partitions that change owner from the assignment. The current owner revokes them, and the next rebalance
 /// assigns them (`CooperativeStickyAssignor.adjustAssignment`). A partition with conflicting claims and no valid owner
 /// is first revoked by all claimants.
-fn withhold_moved(members: &[&MemberInfo], owners: &BTreeMap<PartitionName, usize>, assignments: &mut GroupAssignment) {
-    let mut claims: BTreeMap<&PartitionName, BTreeSet<usize>> = BTreeMap::new();
+fn withhold_moved(
+    members: &[&MemberInfo],
+    owners: &SortedMap<PartitionName, usize>,
+    assignments: &mut GroupAssignment,
+) {
+    let mut claims: SortedMap<&PartitionName, SortedSet<usize>> = SortedMap::new();
     for (index, member) in members.iter().enumerate() {
         for partition in &member.subscription.owned {
             claims.entry(partition).or_default().insert(index);

@@ -7,7 +7,7 @@ fn counts(topics: &[(&str, i32)]) -> PartitionCounts {
     topics.iter().map(|(topic, count)| (Arc::from(*topic), *count)).collect()
 }
 
-fn partitions(names: &str) -> BTreeSet<PartitionName> {
+fn partitions(names: &str) -> SortedSet<PartitionName> {
     let parse = |name: &str| {
         let (topic, index) = name.rsplit_once('-').expect("topic-index");
         PartitionName::new(topic, PartitionIndex(index.parse().expect("a number")))
@@ -29,7 +29,7 @@ fn owning(id: &str, topics: &str, owned: &str, generation: i32) -> MemberInfo {
 }
 
 fn render(assignments: &GroupAssignment) -> String {
-    let line = |(member, partitions): (&MemberId, &BTreeSet<PartitionName>)| {
+    let line = |(member, partitions): (&MemberId, &SortedSet<PartitionName>)| {
         let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
         format!("{}: {}", member.0, partitions.join(" "))
     };
@@ -145,7 +145,7 @@ fn groups() -> impl Strategy<Value = (Vec<MemberInfo>, PartitionCounts)> {
 /// Asserts that each subscribed partition is assigned to exactly one member, which subscribes to its topic.
 fn check_assignment(members: &[MemberInfo], counts: &PartitionCounts, assignments: &GroupAssignment) {
     let all: Vec<PartitionName> = assignments.values().flatten().cloned().collect();
-    let distinct: BTreeSet<PartitionName> = all.iter().cloned().collect();
+    let distinct: SortedSet<PartitionName> = all.iter().cloned().collect();
     assert_eq!(all.len(), distinct.len(), "a partition is assigned twice: {}", render(assignments));
     let sorted: Vec<&MemberInfo> = members.iter().collect();
     assert_eq!(
@@ -171,7 +171,7 @@ proptest! {
     fn cooperative_sticky_converges_to_balance_without_double_ownership((members, counts) in groups(), leaver in 0usize..6) {
         let converge = |mut members: Vec<MemberInfo>| {
             for generation in 1..6 {
-                let before: BTreeMap<PartitionName, MemberId> = members.iter()
+                let before: SortedMap<PartitionName, MemberId> = members.iter()
                     .flat_map(|member| member.subscription.owned.iter().map(|owned| (owned.clone(), member.member_id.clone())))
                     .collect();
                 let assigned = Assignor::CooperativeSticky.assign(&members, &counts);

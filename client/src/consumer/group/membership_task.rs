@@ -9,11 +9,11 @@ use crate::ClientError;
 use crate::cluster::ConnectionPurpose;
 use crate::consumer::membership::{Incarnation, MembershipAction, MembershipResponse, SubscriptionMetadata};
 use crate::consumer::{Shared, now};
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, MonotonicMillis, TopicId};
 use protocol::messages::Request;
 use runtime::{rand, time};
-use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ const UNKNOWN_TOPIC_REFRESH: Duration = Duration::from_secs(1);
 /// Performs the state machine's actions, one at a time, until the consumer closes.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut changes = shared.cluster.changes();
-    let mut unresolved = BTreeSet::new();
+    let mut unresolved = SortedSet::new();
     loop {
         let mut interrupted = pin!(shared.group_interrupted.notified());
         interrupted.as_mut().enable();
@@ -74,7 +74,7 @@ fn instant(at: MonotonicMillis) -> time::Instant {
 
 /// Passes the current topic metadata to the state machine, and requests a refresh for newly assigned topic ids that it
 /// cannot resolve. `unresolved` keeps the unresolved ids between calls. Returns true if any topic is still unknown.
-fn update_metadata(shared: &Shared, unresolved: &mut BTreeSet<TopicId>) -> bool {
+fn update_metadata(shared: &Shared, unresolved: &mut SortedSet<TopicId>) -> bool {
     let (subscription, watched, previous) = {
         let mut state = shared.state.lock();
         let group = state.group();
@@ -86,7 +86,7 @@ fn update_metadata(shared: &Shared, unresolved: &mut BTreeSet<TopicId>) -> bool 
     };
     let Some(subscription) = subscription else { return false };
     let name = |topic_id: &TopicId| Some((*topic_id, shared.cluster.topic_name(*topic_id)?));
-    let names: BTreeMap<TopicId, Arc<str>> = unresolved.iter().filter_map(name).collect();
+    let names: SortedMap<TopicId, Arc<str>> = unresolved.iter().filter_map(name).collect();
     unresolved.retain(|topic_id| !names.contains_key(topic_id));
     if !unresolved.is_subset(&previous) {
         shared.cluster.request_refresh();
@@ -208,7 +208,7 @@ fn heartbeat_timeout(shared: &Shared) -> Duration {
 
 /// Returns the partition counts of the group's topics, including those that only other members subscribe to. A topic
 /// that is still unknown after one metadata refresh is treated as nonexistent.
-async fn count_partitions(shared: &Shared, topics: &BTreeSet<Arc<str>>) -> BTreeMap<Arc<str>, i32> {
+async fn count_partitions(shared: &Shared, topics: &SortedSet<Arc<str>>) -> SortedMap<Arc<str>, i32> {
     for topic in topics {
         shared.cluster.track(topic);
     }

@@ -9,12 +9,12 @@ use crate::PartitionName;
 use crate::consumer::membership::{ConsumerGroupMetadata, Incarnation, MemberId};
 use crate::consumer::{Consumer, FetchPosition, Shared, now};
 use crate::wire::{by_topic, millis, text};
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, MonotonicMillis, Offset};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{GroupId, OffsetCommitRequest, OffsetCommitResponse, StrBytes};
 use runtime::{rand, task, time};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ impl From<FetchPosition> for OffsetAndMetadata {
 }
 
 /// Offsets to commit, or committed offsets, by partition.
-pub type OffsetMap = BTreeMap<PartitionName, OffsetAndMetadata>;
+pub type OffsetMap = SortedMap<PartitionName, OffsetAndMetadata>;
 
 /// An error from an offset commit. After some errors the offsets may still have been committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -106,9 +106,9 @@ impl CommitError {
 pub(super) struct CommitTracker {
     last_number: u64,
     /// The number of the newest commit sent for each partition.
-    sent: BTreeMap<PartitionName, u64>,
+    sent: SortedMap<PartitionName, u64>,
     /// The number of the newest acknowledged commit for each partition.
-    acknowledged: BTreeMap<PartitionName, u64>,
+    acknowledged: SortedMap<PartitionName, u64>,
     /// When the next auto-commit is due. `None` before the first poll.
     due_at: Option<MonotonicMillis>,
     auto_commit_in_flight: bool,
@@ -118,7 +118,7 @@ impl CommitTracker {
     /// Returns the offsets of `commit` that no later commit has replaced, and records them as sent. Also returns the
     /// outcome for the offsets that it leaves out.
     fn start(&mut self, commit: &Commit) -> (OffsetMap, Result<(), CommitError>) {
-        let has_later = |newest: &BTreeMap<PartitionName, u64>, partition: &PartitionName| {
+        let has_later = |newest: &SortedMap<PartitionName, u64>, partition: &PartitionName| {
             newest.get(partition).is_some_and(|number| *number > commit.number)
         };
         let mut offsets = commit.offsets.clone();
@@ -234,7 +234,7 @@ pub(super) fn maybe_auto_commit(shared: &Arc<Shared>) -> Option<MonotonicMillis>
 
 impl Shared {
     /// Returns the positions of all assigned partitions, or of those in `among`.
-    fn consumed(&self, among: Option<&BTreeSet<PartitionName>>) -> OffsetMap {
+    fn consumed(&self, among: Option<&SortedSet<PartitionName>>) -> OffsetMap {
         self.reset_recreated();
         let state = self.state.lock();
         let consumed = state.positions.consumed();
@@ -251,7 +251,7 @@ impl Shared {
 
     /// Commits the positions of these partitions, or of all, if auto-commit is enabled. A failure does not block the
     /// revocation: the next owner consumes those records again.
-    pub(super) async fn commit_before_revocation(&self, among: Option<&BTreeSet<PartitionName>>, timeout: Duration) {
+    pub(super) async fn commit_before_revocation(&self, among: Option<&SortedSet<PartitionName>>, timeout: Duration) {
         let is_auto_commit = self.options.group.as_ref().is_some_and(|group| group.auto_commit_interval.is_some());
         let offsets = if is_auto_commit { self.consumed(among) } else { OffsetMap::new() };
         if offsets.is_empty() {
@@ -287,7 +287,7 @@ impl Shared {
     }
 
     /// Returns the member's incarnation, and the partitions of the commit that the member owns.
-    fn ownership(&self, commit: &Commit) -> (Incarnation, BTreeSet<PartitionName>) {
+    fn ownership(&self, commit: &Commit) -> (Incarnation, SortedSet<PartitionName>) {
         let mut state = self.state.lock();
         let membership = &state.group().membership;
         let owned = membership.owned().iter().filter(|partition| commit.offsets.contains_key(partition));
@@ -297,7 +297,7 @@ impl Shared {
     /// Returns whether the member has kept these partitions in the same incarnation. Only then is a commit with a stale
     /// member epoch retried with the new one (`isStaleEpochErrorAndValidEpochAvailable`). Otherwise the retry could
     /// overwrite another member's commit.
-    fn still_owns(&self, incarnation: Incarnation, owned: &BTreeSet<PartitionName>) -> bool {
+    fn still_owns(&self, incarnation: Incarnation, owned: &SortedSet<PartitionName>) -> bool {
         let mut state = self.state.lock();
         let membership = &state.group().membership;
         membership.session().incarnation() == incarnation && owned.is_subset(membership.owned())

@@ -14,13 +14,13 @@ use crate::consumer::offsets::{PartitionResponses, code_of};
 use crate::consumer::positions::{FetchPosition, FetchToken};
 use crate::consumer::{Consumer, Shared, now};
 use crate::wire::{indexes_by_topic, millis, text};
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
 use protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, StrBytes};
 use runtime::{rand, time};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ impl Consumer {
     /// [`CommitError::NoGroup`], [`CommitError::Rejected`], or the last error if the timeout expires.
     pub async fn committed(
         &self,
-        partitions: &BTreeSet<PartitionName>,
+        partitions: &SortedSet<PartitionName>,
         timeout: Duration,
     ) -> Result<OffsetMap, CommitError> {
         let shared = &self.shared;
@@ -106,7 +106,7 @@ pub(in crate::consumer) async fn init_positions(shared: Arc<Shared>, awaiting: V
         Ok(results) => (results, None),
         Err(error) => {
             tracing::debug!(%error, "fetching committed offsets failed");
-            (BTreeMap::new(), error.code().filter(|code| is_fatal(*code)))
+            (SortedMap::new(), error.code().filter(|code| is_fatal(*code)))
         }
     };
     {
@@ -134,7 +134,7 @@ pub(in crate::consumer) async fn init_positions(shared: Arc<Shared>, awaiting: V
 /// Sends one OffsetFetch request. A group-level error code is returned as an error.
 async fn fetch(
     shared: &Shared,
-    partitions: &BTreeSet<PartitionName>,
+    partitions: &SortedSet<PartitionName>,
 ) -> Result<PartitionResponses<Option<OffsetAndMetadata>>, ClientError> {
     let broker = coordinator::ensure_known(shared).await?;
     let fetched = fetch_from(shared, broker, partitions).await;
@@ -155,7 +155,7 @@ async fn fetch(
 async fn fetch_from(
     shared: &Shared,
     broker: protocol::ids::BrokerId,
-    partitions: &BTreeSet<PartitionName>,
+    partitions: &SortedSet<PartitionName>,
 ) -> Result<PartitionResponses<Option<OffsetAndMetadata>>, ClientError> {
     let timeout = shared.options.request_timeout;
     let connection = shared.cluster.connection(broker, ConnectionPurpose::General, timeout).await?;
@@ -172,7 +172,7 @@ fn request(
     group_id: &str,
     member: Option<(MemberId, MemberEpoch)>,
     version: i16,
-    partitions: &BTreeSet<PartitionName>,
+    partitions: &SortedSet<PartitionName>,
 ) -> OffsetFetchRequest {
     let group_id = GroupId(text(group_id));
     let request = OffsetFetchRequest::default().with_require_stable(version >= STABLE_MIN_VERSION);
@@ -197,7 +197,7 @@ fn results(
     response: OffsetFetchResponse,
     version: i16,
 ) -> Result<PartitionResponses<Option<OffsetAndMetadata>>, ClientError> {
-    let mut results = BTreeMap::new();
+    let mut results = SortedMap::new();
     let mut insert =
         |topic: &str, index: i32, offset: i64, leader_epoch: i32, metadata: Option<StrBytes>, code: i16| {
             let committed = OffsetAndMetadata::from_wire(offset, leader_epoch, &metadata);

@@ -8,6 +8,7 @@ use crate::consumer::{
     PositionError,
 };
 use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
+use collections::SortedMap;
 use protocol::api;
 use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
@@ -15,7 +16,6 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch
 use protocol::record_batch::BatchBuilder;
 use runtime::sync::{Lock, LockRank};
 use runtime::{task, time};
-use std::collections::BTreeMap;
 
 const LONG: Duration = Duration::from_secs(20);
 const SHORT: Duration = Duration::from_millis(50);
@@ -44,7 +44,7 @@ fn options(assignor: Assignor) -> GroupOptions {
 struct RecordingListener(Arc<Lock<Vec<String>>>);
 
 impl RecordingListener {
-    fn record(&self, event: &str, partitions: &BTreeSet<PartitionName>) -> ListenerFuture<'static> {
+    fn record(&self, event: &str, partitions: &SortedSet<PartitionName>) -> ListenerFuture<'static> {
         let indexes: Vec<String> = partitions.iter().map(|partition| partition.partition.to_string()).collect();
         self.0.lock().push(format!("{event} {}", indexes.join(" ")).trim_end().to_owned());
         Box::pin(ready(()))
@@ -59,7 +59,7 @@ impl RebalanceListener for RecordingListener {
     fn on_partitions_assigned<'a>(
         &'a self,
         _: &'a Consumer,
-        partitions: &'a BTreeSet<PartitionName>,
+        partitions: &'a SortedSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         self.record("assigned", partitions)
     }
@@ -67,7 +67,7 @@ impl RebalanceListener for RecordingListener {
     fn on_partitions_revoked<'a>(
         &'a self,
         _: &'a Consumer,
-        partitions: &'a BTreeSet<PartitionName>,
+        partitions: &'a SortedSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         self.record("revoked", partitions)
     }
@@ -75,7 +75,7 @@ impl RebalanceListener for RecordingListener {
     fn on_partitions_lost<'a>(
         &'a self,
         _: &'a Consumer,
-        partitions: &'a BTreeSet<PartitionName>,
+        partitions: &'a SortedSet<PartitionName>,
     ) -> ListenerFuture<'a> {
         self.record("lost", partitions)
     }
@@ -122,7 +122,7 @@ fn members_consume_all_records_and_split_partitions_with_every_assignor() {
             assert_eq!(read.len(), 20, "each record is consumed once");
             let (two, _) = member(&cluster, options(assignor));
             poll_until(&[&one, &two], |_| owned(&one) == 2 && owned(&two) == 2).await;
-            let both: BTreeSet<_> = one.assignment().into_iter().chain(two.assignment()).collect();
+            let both: SortedSet<_> = one.assignment().into_iter().chain(two.assignment()).collect();
             assert_eq!(both.len(), 4, "{both:?}");
             one.close(LONG).await;
             poll_until(&[&two], |_| owned(&two) == 4).await;
@@ -212,7 +212,7 @@ fn manual_commit_is_retried_and_returned_by_offset_fetch() {
         cluster.inject(api::OFFSET_COMMIT, errors.map(RequestFault::Reject));
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Disconnect]);
         let (leader_epoch, metadata) = (Some(LeaderEpoch(0)), "halfway".to_owned());
-        let offsets = BTreeMap::from([(orders(0), OffsetAndMetadata { offset: Offset(3), leader_epoch, metadata })]);
+        let offsets = SortedMap::from([(orders(0), OffsetAndMetadata { offset: Offset(3), leader_epoch, metadata })]);
         assert_eq!(one.commit_offsets(offsets.clone(), LONG).await, Ok(()));
         assert_eq!(one.committed(&[orders(0)].into(), LONG).await, Ok(offsets));
         cluster.inject(api::OFFSET_COMMIT, [RequestFault::Reject(ErrorCode::OffsetMetadataTooLarge)]);

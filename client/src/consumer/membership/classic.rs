@@ -25,13 +25,13 @@ use crate::consumer::assignors::{
     Assignor, GroupAssignment, MemberInfo, PartitionCounts, RebalanceProtocol, rebalance_protocol,
 };
 use crate::consumer::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
+use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, TopicId};
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::leave_group_request::MemberIdentity;
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::{GroupId, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, StrBytes, SyncGroupRequest};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ enum MemberState {
     /// SyncGroup is due or in flight. Holds the group's assignment if this member is the leader.
     Syncing(GroupAssignment),
     /// The member has joined. `pending` holds an assignment that the poll loop has not applied yet.
-    Stable { pending: Option<BTreeSet<PartitionName>> },
+    Stable { pending: Option<SortedSet<PartitionName>> },
     /// The membership has failed: until the next poll or, if the member was fenced, until it subscribes again.
     Failed(GroupError),
 }
@@ -58,7 +58,7 @@ enum MemberState {
 /// The metadata from which the group leader computed the assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct AssignmentSnapshot {
-    topics: BTreeSet<Arc<str>>,
+    topics: SortedSet<Arc<str>>,
     counts: PartitionCounts,
 }
 
@@ -67,11 +67,11 @@ struct AssignmentSnapshot {
 pub struct ClassicMembership {
     session: MemberSession,
     protocol: ClassicProtocol,
-    topics: BTreeSet<Arc<str>>,
+    topics: SortedSet<Arc<str>>,
     member_id: MemberId,
     generation: Option<Generation>,
     assignor: Option<Assignor>,
-    owned: BTreeSet<PartitionName>,
+    owned: SortedSet<PartitionName>,
     state: MemberState,
     /// The reason for a pending rejoin, which starts once the poll loop has revoked the necessary partitions.
     rejoin: Option<&'static str>,
@@ -89,11 +89,11 @@ impl ClassicMembership {
         Self {
             session,
             protocol,
-            topics: BTreeSet::new(),
+            topics: SortedSet::new(),
             member_id: MemberId::none(),
             generation: None,
             assignor: None,
-            owned: BTreeSet::new(),
+            owned: SortedSet::new(),
             state: MemberState::Unsubscribed,
             rejoin: None,
             snapshot: None,
@@ -223,7 +223,7 @@ impl Membership for ClassicMembership {
         &mut self.session
     }
 
-    fn owned(&self) -> &BTreeSet<PartitionName> {
+    fn owned(&self) -> &SortedSet<PartitionName> {
         &self.owned
     }
 
@@ -298,13 +298,13 @@ impl Membership for ClassicMembership {
     }
 
     /// Returns the subscribed topics and, on the group leader, those of all other members.
-    fn watched_topics(&self) -> BTreeSet<Arc<str>> {
+    fn watched_topics(&self) -> SortedSet<Arc<str>> {
         let snapshot = self.snapshot.iter().flat_map(|snapshot| &snapshot.topics);
         self.topics.iter().chain(snapshot).cloned().collect()
     }
 
-    fn unresolved_topics(&self) -> BTreeSet<TopicId> {
-        BTreeSet::new()
+    fn unresolved_topics(&self) -> SortedSet<TopicId> {
+        SortedSet::new()
     }
 
     fn poll_error(&mut self) -> Option<GroupError> {
@@ -324,7 +324,7 @@ impl Membership for ClassicMembership {
         self.pending_callback()
     }
 
-    fn on_revoked(&mut self, partitions: &BTreeSet<PartitionName>) {
+    fn on_revoked(&mut self, partitions: &SortedSet<PartitionName>) {
         self.owned.retain(|partition| !partitions.contains(partition));
         match &self.state {
             MemberState::Unjoined if self.owned.is_empty() => self.state = MemberState::Joining,
@@ -335,7 +335,7 @@ impl Membership for ClassicMembership {
     }
 
     /// A member that revoked partitions rejoins, so that they can be assigned to other members (KIP-429).
-    fn on_assigned(&mut self, incarnation: Incarnation, assigned: &BTreeSet<PartitionName>) {
+    fn on_assigned(&mut self, incarnation: Incarnation, assigned: &SortedSet<PartitionName>) {
         let has_revoked = !self.owned.is_subset(assigned);
         match &mut self.state {
             MemberState::Stable { pending }
@@ -472,7 +472,7 @@ impl Membership for ClassicMembership {
 }
 
 /// Returns the partition counts of those `topics` that exist.
-fn counts_of(topics: &BTreeSet<Arc<str>>, counts: &PartitionCounts) -> PartitionCounts {
+fn counts_of(topics: &SortedSet<Arc<str>>, counts: &PartitionCounts) -> PartitionCounts {
     topics.iter().filter_map(|topic| Some((topic.clone(), *counts.get(topic)?))).collect()
 }
 

@@ -24,11 +24,11 @@ use super::{
     text,
 };
 use crate::PartitionName;
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, PartitionIndex, TopicId};
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, StrBytes, topic_name};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 const HEARTBEAT_TIMEOUT_INTERVALS: u32 = 3;
 
 /// Partitions by topic id, as the coordinator identifies them. No set is empty.
-type Assignment = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
+type Assignment = SortedMap<TopicId, SortedSet<PartitionIndex>>;
 
 /// Adds the partitions of `more` to an assignment.
 fn extend(assignment: &mut Assignment, more: &Assignment) {
@@ -84,7 +84,7 @@ pub struct ConsumerProtocolMembership {
     member_epoch: MemberEpoch,
     state: MemberState,
     /// The owned partitions, by topic name.
-    owned: BTreeSet<PartitionName>,
+    owned: SortedSet<PartitionName>,
     /// The owned partitions, by topic id. `None` until a poll has applied an assignment in this incarnation.
     current: Option<Assignment>,
     /// The target assignment. `None` until the coordinator has sent one in this incarnation.
@@ -94,7 +94,7 @@ pub struct ConsumerProtocolMembership {
     /// The partitions that the coordinator may count as owned: those last reported, and those of every target since.
     claimed: Assignment,
     /// The resolved names of the topics in the current and target assignments.
-    names: BTreeMap<TopicId, Arc<str>>,
+    names: SortedMap<TopicId, Arc<str>>,
     /// Whether the metadata has been checked since the last target assignment arrived.
     metadata_checked: bool,
     /// `None` if the next heartbeat must be a full one: after joining and after an error.
@@ -116,16 +116,16 @@ impl ConsumerProtocolMembership {
         Self {
             session,
             protocol,
-            subscription: TopicSubscription::Topics(BTreeSet::new()),
+            subscription: TopicSubscription::Topics(SortedSet::new()),
             member_id,
             member_epoch: MemberEpoch::JOIN,
             state: MemberState::Unsubscribed,
-            owned: BTreeSet::new(),
+            owned: SortedSet::new(),
             current: None,
             target: None,
             applying: Assignment::new(),
             claimed: Assignment::new(),
-            names: BTreeMap::new(),
+            names: SortedMap::new(),
             metadata_checked: false,
             sent: None,
             has_sent_pattern: false,
@@ -147,8 +147,8 @@ impl ConsumerProtocolMembership {
         (self.current.as_ref() != Some(&resolved)).then_some(resolved)
     }
 
-    fn by_name(&self, assignment: &Assignment) -> BTreeSet<PartitionName> {
-        let mut resolved = BTreeSet::new();
+    fn by_name(&self, assignment: &Assignment) -> SortedSet<PartitionName> {
+        let mut resolved = SortedSet::new();
         for (topic_id, partitions) in assignment {
             let topic = &self.names[topic_id];
             resolved.extend(partitions.iter().map(|index| PartitionName { topic: topic.clone(), partition: *index }));
@@ -205,7 +205,7 @@ impl ConsumerProtocolMembership {
             }
         }
         if before.as_ref().is_none_or(|before| before.current != fields.current) || self.has_released_any() {
-            let topic = |(topic_id, partitions): (TopicId, BTreeSet<PartitionIndex>)| {
+            let topic = |(topic_id, partitions): (TopicId, SortedSet<PartitionIndex>)| {
                 let partitions = partitions.into_iter().map(|partition| partition.0).collect();
                 TopicPartitions::default().with_topic_id(topic_id.0).with_partitions(partitions)
             };
@@ -268,7 +268,7 @@ impl Membership for ConsumerProtocolMembership {
         &mut self.session
     }
 
-    fn owned(&self) -> &BTreeSet<PartitionName> {
+    fn owned(&self) -> &SortedSet<PartitionName> {
         &self.owned
     }
 
@@ -333,15 +333,15 @@ impl Membership for ConsumerProtocolMembership {
         self.names.extend(resolved.map(|(topic_id, name)| (*topic_id, name.clone())));
     }
 
-    fn watched_topics(&self) -> BTreeSet<Arc<str>> {
+    fn watched_topics(&self) -> SortedSet<Arc<str>> {
         match &self.subscription {
             TopicSubscription::Topics(topics) => topics.clone(),
-            TopicSubscription::Pattern(_) => BTreeSet::new(),
+            TopicSubscription::Pattern(_) => SortedSet::new(),
         }
     }
 
-    fn unresolved_topics(&self) -> BTreeSet<TopicId> {
-        let target = self.target.iter().flat_map(BTreeMap::keys);
+    fn unresolved_topics(&self) -> SortedSet<TopicId> {
+        let target = self.target.iter().flat_map(SortedMap::keys);
         target.filter(|topic_id| !self.names.contains_key(topic_id)).copied().collect()
     }
 
@@ -380,7 +380,7 @@ impl Membership for ConsumerProtocolMembership {
         }
     }
 
-    fn on_revoked(&mut self, partitions: &BTreeSet<PartitionName>) {
+    fn on_revoked(&mut self, partitions: &SortedSet<PartitionName>) {
         self.owned.retain(|partition| !partitions.contains(partition));
         if self.state == MemberState::Unjoined && self.owned.is_empty() {
             self.state = MemberState::Joining;
@@ -389,7 +389,7 @@ impl Membership for ConsumerProtocolMembership {
 
     /// The next heartbeat acknowledges the assignment immediately (`ACKNOWLEDGING`). A target that arrived in the
     /// meantime becomes the next callback.
-    fn on_assigned(&mut self, incarnation: Incarnation, assigned: &BTreeSet<PartitionName>) {
+    fn on_assigned(&mut self, incarnation: Incarnation, assigned: &SortedSet<PartitionName>) {
         match self.state {
             MemberState::Joined if self.session.incarnation() == incarnation => {
                 self.owned = assigned.clone();

@@ -2,8 +2,8 @@
 
 use super::{FetchPosition, FetchToken, OffsetResetStrategy, ReadReplica, RequestKind};
 use crate::cluster::Leader;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, TopicId};
-use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
@@ -50,7 +50,7 @@ pub(super) struct PartitionState {
     /// The position that the leader of `requested_in` rejected as out of range, until its reset completes.
     pub rejected: Option<FetchPosition>,
     /// `state` and `validated_in` under earlier topic ids. An id can return if stale metadata had replaced it.
-    pub former: BTreeMap<TopicId, (State, LeaderEpoch)>,
+    pub former: SortedMap<TopicId, (State, LeaderEpoch)>,
 }
 
 impl PartitionState {

@@ -5,13 +5,13 @@ use crate::cluster::Leader;
 use crate::producer::batch::ProducerBatch;
 use crate::producer::outcome::{AttemptFailure, RetryAction};
 use crate::producer::sequence::{PartitionSequences, ProducerIdState, SequenceReset, SequenceStamp};
+use collections::SortedMap;
 use protocol::ids::{MonotonicMillis, TopicId};
-use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub(super) struct Queue<T> {
     /// The batches in record order. An in-flight batch keeps its slot.
-    pub(super) slots: BTreeMap<u64, Slot<T>>,
+    pub(super) slots: SortedMap<u64, Slot<T>>,
     pub(super) in_flight: usize,
     pub(super) sequences: Option<PartitionSequences>,
     /// The topic id of the newest open route.
@@ -20,14 +20,14 @@ pub(super) struct Queue<T> {
     last_known_topic_id: TopicId,
     /// The sequence numbers under each topic id that the partition has left, until the next batch completes. The id
     /// returns if the metadata that replaced it was stale.
-    suspended: BTreeMap<TopicId, SuspendedSequences>,
+    suspended: SortedMap<TopicId, SuspendedSequences>,
 }
 
 /// The sequence number state of a partition, and the stamp of each of its batches that has one.
 #[derive(Debug)]
 struct SuspendedSequences {
     sequences: PartitionSequences,
-    stamps: BTreeMap<u64, SequenceStamp>,
+    stamps: SortedMap<u64, SequenceStamp>,
 }
 
 #[derive(Debug)]
@@ -70,12 +70,12 @@ pub(super) enum Verdict {
 impl<T> Queue<T> {
     pub(super) fn new() -> Self {
         Self {
-            slots: BTreeMap::new(),
+            slots: SortedMap::new(),
             in_flight: 0,
             sequences: None,
             topic_id: TopicId::ZERO,
             last_known_topic_id: TopicId::ZERO,
-            suspended: BTreeMap::new(),
+            suspended: SortedMap::new(),
         }
     }
 

@@ -448,7 +448,7 @@ struct Model {
     connections: Vec<ModelConnection>,
     late: VecDeque<Vec<Bytes>>,
     next: u32,
-    outcomes: BTreeMap<u32, String>,
+    outcomes: SortedMap<u32, String>,
 }
 
 impl Model {
@@ -459,7 +459,7 @@ impl Model {
             connections: vec![ModelConnection::default()],
             late: VecDeque::new(),
             next: 0,
-            outcomes: BTreeMap::new(),
+            outcomes: SortedMap::new(),
         }
     }
 

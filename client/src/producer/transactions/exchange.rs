@@ -3,8 +3,8 @@
 use crate::PartitionName;
 use crate::consumer::ConsumerGroupMetadata;
 use crate::consumer::group::offset_commit::OffsetMap;
+use collections::SortedSet;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The producer id, epoch and protocol with which a transaction is written.
@@ -21,7 +21,7 @@ pub struct TransactionIdentity {
 pub(super) enum TransactionRequest {
     ApiVersions,
     InitProducerId,
-    AddPartitionsToTxn(BTreeSet<PartitionName>),
+    AddPartitionsToTxn(SortedSet<PartitionName>),
     AddOffsetsToTxn(Arc<str>),
     TxnOffsetCommit(ConsumerGroupMetadata, OffsetMap),
     EndTxn(TransactionResult),

@@ -20,11 +20,12 @@ use crate::ClientError;
 use crate::PartitionName;
 use crate::consumer::ConsumerGroupMetadata;
 use crate::consumer::group::offset_commit::OffsetMap;
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};
 use runtime::sometimes;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// The age in milliseconds at which a new transaction triggers another lookup of `transaction.version`.
@@ -62,12 +63,12 @@ enum Phase {
 #[derive(Debug, Default)]
 struct Transaction {
     /// The partitions whose batches wait for AddPartitionsToTxn.
-    new_partitions: BTreeSet<PartitionName>,
-    partitions: BTreeSet<PartitionName>,
-    groups: BTreeSet<Arc<str>>,
+    new_partitions: SortedSet<PartitionName>,
+    partitions: SortedSet<PartitionName>,
+    groups: SortedSet<Arc<str>>,
     offsets: VecDeque<PendingOffsets>,
     /// The offsets of unanswered TxnOffsetCommit requests by group. A late copy would replace later ones.
-    late_offsets: BTreeMap<Arc<str>, OffsetMap>,
+    late_offsets: SortedMap<Arc<str>, OffsetMap>,
     /// The sends that wait for metadata or memory, or were cancelled while they did.
     sends_waiting: u64,
     /// Whether the coordinator may know of the transaction. If not, EndTxn is skipped (KAFKA-18401).

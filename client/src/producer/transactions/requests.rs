@@ -11,6 +11,7 @@ use crate::consumer::ConsumerGroupMetadata;
 use crate::consumer::group::offset_commit::OffsetMap;
 use crate::producer::ProducerOptions;
 use crate::wire::{by_topic, indexes_by_topic, millis_on_wire, text};
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, ProducerEpoch};
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -20,7 +21,6 @@ use protocol::messages::{
     GroupId, InitProducerIdRequest, Request, TransactionalId, TxnOffsetCommitRequest, WireProducerId,
 };
 use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_VERSION, TransactionResult};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The last version of AddPartitionsToTxn for clients. Later ones are for brokers.
@@ -37,13 +37,13 @@ pub(super) struct CoordinatorClient<'a> {
     cluster: &'a Cluster,
     options: &'a ProducerOptions,
     transactional_id: &'a str,
-    coordinators: BTreeMap<(CoordinatorType, String), BrokerId>,
+    coordinators: SortedMap<(CoordinatorType, String), BrokerId>,
 }
 
 impl<'a> CoordinatorClient<'a> {
     pub(super) fn new(cluster: &'a Cluster, options: &'a ProducerOptions) -> Self {
         let transactional_id = options.transactional_id.as_deref().expect("the producer is transactional");
-        Self { cluster, options, transactional_id, coordinators: BTreeMap::new() }
+        Self { cluster, options, transactional_id, coordinators: SortedMap::new() }
     }
 
     /// Sends a request once. Forgets the coordinator if the error suggests that it has moved.
@@ -88,7 +88,7 @@ impl<'a> CoordinatorClient<'a> {
     async fn add_partitions(
         &mut self,
         producer: ProducerIdAndEpoch,
-        partitions: &BTreeSet<PartitionName>,
+        partitions: &SortedSet<PartitionName>,
     ) -> Result<TransactionResponse, ClientError> {
         let topic = |name, indexes| AddPartitionsToTxnTopic::default().with_name(name).with_partitions(indexes);
         let request = AddPartitionsToTxnRequest::default()

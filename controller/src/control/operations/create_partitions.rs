@@ -2,6 +2,7 @@
 
 use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter, chargeable, may_have_succeeded, remove_denied};
 use crate::control::{ControllerState, MetadataDraft, topics};
+use collections::SortedSet;
 use metadata::{config::Properties, image::Image};
 use protocol::{
     error_code::ErrorCode,
@@ -15,7 +16,6 @@ use requests::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };
-use std::collections::BTreeSet;
 
 /// The first version whose clients know `THROTTLING_QUOTA_EXCEEDED`.
 const THROTTLING_ERROR_SINCE: i16 = 3;
@@ -71,7 +71,7 @@ impl Operation for CreatePartitions {
 
     fn refund(&self, response: &Self::Response, image: &Image, _: &Properties) -> usize {
         let grown = response.results.iter().filter(|topic| may_have_succeeded(topic.error_code));
-        let grown: BTreeSet<_> = grown.map(|topic| &topic.name).collect();
+        let grown: SortedSet<_> = grown.map(|topic| &topic.name).collect();
         let failed =
             self.request.topics.iter().filter(|topic| self.request.validate_only || !grown.contains(&topic.name));
         failed.map(|topic| mutations(topic, image)).sum()

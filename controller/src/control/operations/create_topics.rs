@@ -6,6 +6,7 @@ use crate::control::{
     slices::{size, slice},
     topics,
 };
+use collections::SortedSet;
 use metadata::{config::Properties, image::Image};
 use protocol::topic_name;
 use protocol::{
@@ -20,7 +21,6 @@ use requests::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };
-use std::collections::BTreeSet;
 
 /// The first version whose response has the configs of the new topics.
 const CONFIGS_SINCE: i16 = 5;
@@ -86,7 +86,7 @@ impl Operation for CreateTopics {
 
     fn refund(&self, response: &Self::Response, image: &Image, properties: &Properties) -> usize {
         let created = response.topics.iter().filter(|topic| may_have_succeeded(topic.error_code));
-        let created: BTreeSet<_> = created.map(|topic| &topic.name).collect();
+        let created: SortedSet<_> = created.map(|topic| &topic.name).collect();
         let failed =
             self.request.topics.iter().filter(|topic| self.request.validate_only || !created.contains(&topic.name));
         failed.map(|topic| mutations(topic, image, properties)).sum()

@@ -2,13 +2,13 @@
 
 use super::{IntoOperation, Operation, OperationInputs, ThrottleSetter};
 use crate::control::{ControllerState, MetadataDraft, features};
+use collections::SortedMap;
 use metadata::record::FeatureRange;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MonotonicMillis},
     messages::{StrBytes, UpdateFeaturesRequest, UpdateFeaturesResponse},
 };
-use std::collections::BTreeMap;
 
 /// What a controller supports of the features that concern it.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub struct UpdateFeatures {
     /// The request version. Before version 2 the response has a result for each feature.
     pub version: i16,
     /// The features that the other controllers support; `None` for one that did not respond.
-    pub controllers: BTreeMap<BrokerId, Option<ControllerFeatures>>,
+    pub controllers: SortedMap<BrokerId, Option<ControllerFeatures>>,
 }
 
 #[instrumentation::mutate]

@@ -35,12 +35,12 @@ use super::{ChangeBuilder, Election, is_electable, push_change, recompute};
 use crate::control::brokers::check_epoch;
 use crate::control::draft::MetadataDraft;
 use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaReport};
+use collections::SortedMap;
 use metadata::config::RecoveryStrategy;
 use metadata::image::{Image, PartitionImage};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, DirectoryId, MonotonicMillis, Offset, TopicPartition};
 use protocol::internal::{LogExtent, ReplicaLogInfoRequest, ReplicaLogInfoResponse};
-use std::collections::BTreeMap;
 
 /// How long the aggressive strategy waits for reports from active brokers, in milliseconds.
 const REPORT_TIMEOUT_MS: u64 = 3_000;
@@ -58,7 +58,7 @@ pub(in crate::control) fn recover(
     if let Err(code) = check_epoch(&image, request.broker_id, request.broker_epoch) {
         return ReplicaLogInfoResponse { error_code: code.code() };
     }
-    let mut configs = BTreeMap::new();
+    let mut configs = SortedMap::new();
     for tp in request.replicas.iter().map(|info| info.partition) {
         let Some(reports) = recoveries.get(&image, tp) else { continue };
         let (topic, state) =

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::control::fixture::Fixture;
+use collections::SortedSet;
 use proptest::prelude::*;
-use std::collections::BTreeSet;
 
 fn brokers(racks: &[(i32, Option<&str>, bool)]) -> Vec<UsableBroker> {
     let broker = |(id, rack, fenced): &(i32, Option<&str>, bool)| UsableBroker {
@@ -75,7 +75,7 @@ fn placement_reaches_every_replica_order_over_many_partitions() {
     let fenced = [(1, None, false), (2, None, false), (3, None, true), (4, None, true), (5, None, true)];
     for (cluster, orders) in [(&racks[..], 6), (&no_racks, 6), (&fenced, 2 * 6)] {
         let placed = place(&brokers(cluster), 1, 200, cluster.len() as i16).unwrap();
-        assert_eq!(BTreeSet::from_iter(placed).len(), orders, "{cluster:?}");
+        assert_eq!(SortedSet::from_iter(placed).len(), orders, "{cluster:?}");
     }
 }
 
@@ -100,7 +100,7 @@ fn shuffle_yields_every_permutation_across_seeds() {
         SplitMix64(seed).shuffle(&mut items);
         items
     };
-    assert_eq!((0..100).map(shuffled).collect::<BTreeSet<_>>().len(), 6);
+    assert_eq!((0..100).map(shuffled).collect::<SortedSet<_>>().len(), 6);
 }
 
 proptest! {
@@ -123,12 +123,12 @@ proptest! {
             return Ok(());
         };
         prop_assert_eq!(placed.len(), partitions);
-        let all_racks: BTreeSet<_> = brokers.iter().map(|broker| &broker.rack).collect();
+        let all_racks: SortedSet<_> = brokers.iter().map(|broker| &broker.rack).collect();
         for replicas in &placed {
             prop_assert_eq!(replicas.len(), replication_factor as usize);
-            prop_assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), replicas.len());
+            prop_assert_eq!(replicas.iter().collect::<SortedSet<_>>().len(), replicas.len());
             prop_assert!(!find(replicas[0]).fenced);
-            let used: BTreeSet<_> = replicas.iter().map(|id| &find(*id).rack).collect();
+            let used: SortedSet<_> = replicas.iter().map(|id| &find(*id).rack).collect();
             prop_assert_eq!(used.len(), all_racks.len().min(replicas.len()), "racks of {:?}", replicas);
         }
         prop_assert_eq!(place(&brokers, seed, partitions, replication_factor), Ok(placed));

@@ -11,6 +11,7 @@ use crate::control::configs::ApiError;
 use crate::control::directories::DirectoryLoads;
 use crate::control::draft::MetadataDraft;
 use crate::control::placement;
+use collections::SortedSet;
 use metadata::image::{Image, TopicImage};
 use protocol::error_code::ErrorCode;
 use protocol::error_message;
@@ -20,7 +21,6 @@ use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use protocol::topic_name::OFFSETS_TOPIC;
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
-use std::collections::BTreeSet;
 
 /// Handles CreatePartitions.
 ///
@@ -36,7 +36,7 @@ pub(in crate::control) fn expand(
     let duplicates = duplicate_names(request.topics.iter().map(|topic| topic.name.as_str()));
     let requested = request.topics.iter().map(|topic| additional(draft.image(), topic)).fold(0, usize::saturating_add);
     let mut results = Vec::with_capacity(request.topics.len());
-    let mut reported = BTreeSet::new();
+    let mut reported = SortedSet::new();
     let mut loads = DirectoryLoads::from_image(draft.image());
     for (at, topic) in request.topics.iter().enumerate() {
         let expanded = if duplicates.contains(topic.name.as_str()) {

@@ -4,6 +4,7 @@
 use super::*;
 use crate::raft::types::{EncodedBytes, MetadataBatch, log_id};
 use bytes::Bytes;
+use collections::SortedMap;
 use openraft::{EntryPayload, type_config::TypeConfigExt};
 use protocol::ids::{BrokerId, MetadataOffset};
 use runtime::{
@@ -13,7 +14,7 @@ use runtime::{
     },
     time,
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 const PATH: &str = "__cluster_metadata-0";
 /// Small enough that each test rolls several segments.
@@ -45,7 +46,7 @@ async fn append(log: &mut LogStore, entries: Vec<LogEntry>) -> io::Result<()> {
 struct LogView {
     vote: Option<Vote>,
     purged: Option<LogId>,
-    entries: BTreeMap<u64, String>,
+    entries: SortedMap<u64, String>,
     last: Option<LogId>,
 }
 

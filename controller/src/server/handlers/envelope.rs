@@ -15,6 +15,7 @@ use crate::{
     control::operations::{IntoOperation, Operation, OperationInputs},
     raft::ReplicaKey,
 };
+use collections::SortedMap;
 use protocol::{
     api::Plane,
     error_code::ErrorCode,
@@ -28,7 +29,7 @@ use requests::{
     context::{ConnectionInfo, RequestContext, ResponseAction},
 };
 use runtime::{mutated, rand, time};
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// Handles the embedded request and wraps its response. `NOT_CONTROLLER` is returned on the envelope, so that the
 /// broker finds the active controller and the client never sees the error. The sender needs `ClusterAction`, and the
@@ -205,7 +206,7 @@ impl<'a> ForwardedRequest<'a> {
         let is_queried = R::NEEDS_CONTROLLERS
             && self.may_authorize
             && self.context.is_authorized(R::Operation::CLUSTER_OPERATION, Resource::Cluster);
-        let controllers = if is_queried { self.handlers.raft.features_of_peers().await } else { BTreeMap::new() };
+        let controllers = if is_queried { self.handlers.raft.features_of_peers().await } else { SortedMap::new() };
         let version = self.head.api_version;
         let inputs = OperationInputs { version, random_seed: rand::next, random_topic_id, controllers };
         let mut operation = request.into_operation(inputs);

@@ -5,13 +5,10 @@ use client::{
     ClientError, OffsetAndMetadata, PartitionName,
     admin::{GroupDescription, MemberDescription},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{Offset, WallMillis};
 use runtime::time;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 /// A group's progress in one partition, and the member that it is assigned to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +27,7 @@ impl PartitionLag {
     /// Returns a group's partitions, without their log end offsets. Assigned partitions come first, starting with the
     /// member that has the most, followed by unassigned partitions with a committed offset
     /// (`ConsumerGroupService.collectGroupsOffsets`).
-    pub fn of_group(group: &GroupDescription, mut committed: BTreeMap<PartitionName, OffsetAndMetadata>) -> Vec<Self> {
+    pub fn of_group(group: &GroupDescription, mut committed: SortedMap<PartitionName, OffsetAndMetadata>) -> Vec<Self> {
         let mut members: Vec<&MemberDescription> = group.members.iter().collect();
         members.sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
         let mut rows = Vec::new();
@@ -64,15 +61,15 @@ impl ConsumerGroupService {
     /// Fails if a request to a coordinator or broker fails.
     pub async fn lags(
         &self,
-        groups: &BTreeMap<String, GroupDescription>,
-    ) -> Result<BTreeMap<String, Vec<PartitionLag>>, ClientError> {
-        let names: BTreeSet<String> = groups.keys().cloned().collect();
-        let mut lags = BTreeMap::new();
+        groups: &SortedMap<String, GroupDescription>,
+    ) -> Result<SortedMap<String, Vec<PartitionLag>>, ClientError> {
+        let names: SortedSet<String> = groups.keys().cloned().collect();
+        let mut lags = SortedMap::new();
         for (group, committed) in self.admin.list_group_offsets(&names).await {
             let rows = PartitionLag::of_group(&groups[&group], committed?);
             lags.insert(group, rows);
         }
-        let partitions: BTreeSet<PartitionName> = lags.values().flatten().map(|row| row.partition.clone()).collect();
+        let partitions: SortedSet<PartitionName> = lags.values().flatten().map(|row| row.partition.clone()).collect();
         let end_offsets = self.end_offsets(partitions).await?;
         lags.values_mut().flatten().for_each(|row| row.log_end = end_offsets.get(&row.partition).copied());
         Ok(lags)
@@ -81,8 +78,8 @@ impl ConsumerGroupService {
     /// Returns the log end offsets of those requested partitions that have a leader.
     async fn end_offsets(
         &self,
-        partitions: BTreeSet<PartitionName>,
-    ) -> Result<BTreeMap<PartitionName, Offset>, ClientError> {
+        partitions: SortedSet<PartitionName>,
+    ) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
         let topics = partitions.iter().map(|partition| &*partition.topic).collect();
         let online = self.partitions_of(topics).await?;
         let online = online.into_iter().filter(|(partition, has_leader)| *has_leader && partitions.contains(partition));
@@ -92,8 +89,8 @@ impl ConsumerGroupService {
 
     /// Returns the age of the first unread record in each partition, or zero if the group has caught up. Partitions
     /// whose age cannot be determined are omitted.
-    pub async fn unread_ages(&self, rows: &[PartitionLag]) -> BTreeMap<PartitionName, Duration> {
-        let (mut unread_ages, mut unread) = (BTreeMap::new(), BTreeMap::new());
+    pub async fn unread_ages(&self, rows: &[PartitionLag]) -> SortedMap<PartitionName, Duration> {
+        let (mut unread_ages, mut unread) = (SortedMap::new(), SortedMap::new());
         for row in rows {
             let (Some(committed), Some(end)) = (&row.committed, row.log_end) else { continue };
             if committed.offset == end {

@@ -7,14 +7,12 @@ use super::{ConsumerGroupService, ResetScope, TopicScope};
 use client::{
     ClientError, OffsetAndMetadata, PartitionName, admin::GroupState, consumer::group::offset_commit::OffsetMap,
 };
+use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex, WallMillis},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::fmt;
 
 /// The position to which a group's offsets are reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +31,7 @@ pub enum ResetTarget {
     /// offset.
     Current,
     /// An explicit offset for each partition.
-    Plan(BTreeMap<PartitionName, Offset>),
+    Plan(SortedMap<PartitionName, Offset>),
 }
 
 /// The planned reset of one partition.
@@ -139,12 +137,12 @@ fn clamp_to_log(requested: Offset, start: Offset, end: Offset) -> (Offset, Optio
 ///
 /// # Errors
 /// Returns a message that quotes the first malformed line.
-pub fn parse_plan(text: &str, group: &str) -> Result<BTreeMap<PartitionName, Offset>, String> {
+pub fn parse_plan(text: &str, group: &str) -> Result<SortedMap<PartitionName, Offset>, String> {
     let unquoted = |field: &str| match field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         Some(inner) => inner.replace("\"\"", "\""),
         None => field.trim().to_owned(),
     };
-    let mut plan = BTreeMap::new();
+    let mut plan = SortedMap::new();
     for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
         let invalid = || format!("line {}: expected TOPIC,PARTITION,OFFSET but found '{line}'", number + 1);
         // Split from the right: a group ID may contain commas, but a topic name cannot.
@@ -165,7 +163,7 @@ impl ConsumerGroupService {
     /// # Errors
     /// Returns [`ResetError::HasMembers`], or the error of the request to the coordinator.
     pub async fn check_empty(&self, group: &str) -> Result<(), ResetError> {
-        let mut described = self.admin.describe_groups(&BTreeSet::from([group.to_owned()])).await;
+        let mut described = self.admin.describe_groups(&SortedSet::from([group.to_owned()])).await;
         match described.remove(group) {
             Some(Ok(described)) if !described.state.has_no_members() => {
                 Err(ResetError::HasMembers { group: group.to_owned(), state: described.state })
@@ -186,7 +184,7 @@ impl ConsumerGroupService {
         scope: &ResetScope,
         target: &ResetTarget,
     ) -> Result<Vec<PartitionReset>, ResetError> {
-        let mut committed = self.admin.list_group_offsets(&BTreeSet::from([group.to_owned()])).await;
+        let mut committed = self.admin.list_group_offsets(&SortedSet::from([group.to_owned()])).await;
         let committed = committed.remove(group).transpose()?.unwrap_or_default();
         let partitions = self.selected_partitions(group, scope, target, &committed).await?;
         let listed: Vec<PartitionName> = partitions.iter().cloned().collect();
@@ -197,7 +195,7 @@ impl ConsumerGroupService {
                 let timestamps = listed.iter().map(|partition| (partition.clone(), *at)).collect();
                 self.consumer.offsets_for_times(timestamps, self.timeout).await?
             }
-            _ => BTreeMap::new(),
+            _ => SortedMap::new(),
         };
         let mut resets = Vec::new();
         for partition in listed {
@@ -235,11 +233,11 @@ impl ConsumerGroupService {
         scope: &ResetScope,
         target: &ResetTarget,
         committed: &OffsetMap,
-    ) -> Result<BTreeSet<PartitionName>, ResetError> {
-        let named: BTreeSet<PartitionName> = match (scope, target) {
+    ) -> Result<SortedSet<PartitionName>, ResetError> {
+        let named: SortedSet<PartitionName> = match (scope, target) {
             (ResetScope::Committed, _) => committed.keys().cloned().collect(),
             (_, ResetTarget::Plan(plan)) => plan.keys().cloned().collect(),
-            (ResetScope::Topics(_) | ResetScope::Plan, _) => BTreeSet::new(),
+            (ResetScope::Topics(_) | ResetScope::Plan, _) => SortedSet::new(),
         };
         if matches!(scope, ResetScope::Committed) && named.is_empty() {
             return Err(ResetError::NoCommittedOffsets(group.to_owned()));

@@ -2,8 +2,8 @@
 //! committed offset.
 
 use client::PartitionName;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::PartitionIndex;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A whole topic, or some of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub struct TopicScope {
     /// The topic that the command applies to.
     pub topic: String,
     /// The selected partitions. An empty set selects all of them.
-    pub partitions: BTreeSet<PartitionIndex>,
+    pub partitions: SortedSet<PartitionIndex>,
 }
 
 impl TopicScope {
@@ -27,13 +27,13 @@ impl TopicScope {
         }
         let index = |part: &str| part.trim().parse().ok().filter(|index| *index >= 0).map(PartitionIndex);
         let listed = list.split(',').filter(|_| !list.is_empty()).map(index);
-        let partitions = listed.collect::<Option<BTreeSet<_>>>().ok_or_else(invalid)?;
+        let partitions = listed.collect::<Option<SortedSet<_>>>().ok_or_else(invalid)?;
         Ok(Self { topic: topic.to_owned(), partitions })
     }
 
     /// Returns the listed partitions whether or not they exist. If none are listed, returns all of the topic's
     /// partitions in `existing`.
-    pub fn select<'a>(&self, existing: impl Iterator<Item = &'a PartitionName>) -> BTreeSet<PartitionName> {
+    pub fn select<'a>(&self, existing: impl Iterator<Item = &'a PartitionName>) -> SortedSet<PartitionName> {
         if self.partitions.is_empty() {
             return existing.filter(|partition| *partition.topic == *self.topic).cloned().collect();
         }
@@ -53,8 +53,8 @@ pub enum ResetScope {
 }
 
 /// Groups partition indexes by topic. A table prints the result as `orders:0,1;payments:2`.
-pub fn by_topic<'a>(partitions: impl IntoIterator<Item = &'a PartitionName>) -> BTreeMap<&'a str, Vec<i32>> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+pub fn by_topic<'a>(partitions: impl IntoIterator<Item = &'a PartitionName>) -> SortedMap<&'a str, Vec<i32>> {
+    let mut topics: SortedMap<&str, Vec<i32>> = SortedMap::new();
     for partition in partitions {
         topics.entry(&partition.topic).or_default().push(partition.partition.0);
     }
@@ -84,6 +84,6 @@ mod tests {
         let selected = |text: &str| TopicScope::parse(text).expect("valid").select(existing.iter());
         assert_eq!(selected("a"), [name("a", 0), name("a", 1)].into());
         assert_eq!(selected("a:7"), [name("a", 7)].into());
-        assert_eq!(selected("c"), BTreeSet::new());
+        assert_eq!(selected("c"), SortedSet::new());
     }
 }

@@ -1,9 +1,9 @@
 //! The nodes of a local cluster at one moment: which have a fault, and the command that ends it.
 
 use super::{QuorumState, loopback_port};
+use collections::SortedMap;
 use protocol::wording::comma_list;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// What faults have done to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,9 +43,9 @@ impl NodeState {
 #[derive(Clone, Debug)]
 pub struct LocalNodes {
     /// The state of each node, by id.
-    pub states: BTreeMap<i32, NodeState>,
+    pub states: SortedMap<i32, NodeState>,
     /// The id of the broker at each client port.
-    pub ports: BTreeMap<u16, i32>,
+    pub ports: SortedMap<u16, i32>,
     /// The ids of the controllers.
     pub voters: Vec<i32>,
     /// The option that selects the cluster's directory, after a space; empty for the default directory.

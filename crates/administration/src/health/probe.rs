@@ -5,6 +5,7 @@ use client::{
     BrokerId, ClientError, Connection, ErrorCode,
     cluster::{BrokerAddress, Cluster, ClusterOptions},
 };
+use collections::SortedMap;
 use protocol::messages::{
     DescribeQuorumRequest, DescribeQuorumResponse, MetadataRequest, Request,
     describe_quorum_request::{PartitionData, TopicData},
@@ -14,7 +15,7 @@ use runtime::{
     sync::{Lock, LockRank, mpsc},
     task,
 };
-use std::{collections::BTreeMap, io::ErrorKind, sync::Arc, time::Duration};
+use std::{io::ErrorKind, sync::Arc, time::Duration};
 
 /// A voter counts as silent if the leader has not heard from it for this long, which is the default of Kafka's
 /// `controller.quorum.fetch.timeout.ms`.
@@ -50,7 +51,7 @@ impl QuorumState {
 #[derive(Clone, Debug)]
 pub struct ProbeReply {
     /// The advertised address of each unfenced broker.
-    pub brokers: BTreeMap<BrokerId, String>,
+    pub brokers: SortedMap<BrokerId, String>,
     /// The quorum, as far as this broker can reach it.
     pub quorum: QuorumState,
     /// The ids of the voters, if the quorum has a leader that named them.
@@ -98,7 +99,7 @@ pub struct ProbePlan {
     pub(super) options: ClusterOptions,
     /// Whether each broker is also asked for the state of the controller quorum.
     pub(super) asks_quorum: bool,
-    pub(super) connections: Arc<Lock<BTreeMap<String, Connection>>>,
+    pub(super) connections: Arc<Lock<SortedMap<String, Connection>>>,
 }
 
 impl ProbePlan {
@@ -109,7 +110,7 @@ impl ProbePlan {
         Self {
             options,
             asks_quorum: false,
-            connections: Arc::new(Lock::new(LockRank::HealthConnections, BTreeMap::new())),
+            connections: Arc::new(Lock::new(LockRank::HealthConnections, SortedMap::new())),
         }
     }
 
@@ -166,7 +167,7 @@ impl ProbePlan {
             });
         }
         drop(sender);
-        let mut probes = BTreeMap::new();
+        let mut probes = SortedMap::new();
         while let Some((index, probe)) = results.recv().await {
             if is_enough(probes.entry(index).or_insert(probe)) {
                 break;

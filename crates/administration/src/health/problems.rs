@@ -5,8 +5,8 @@ use super::{
     loopback_port, probe::ProbeFailure,
 };
 use client::{BrokerId, admin::PartitionDescription};
+use collections::{SortedMap, SortedSet};
 use protocol::wording::{comma_list, counted};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of topics that get their own line for one kind of problem.
 const TOPICS_MAX: usize = 20;
@@ -55,7 +55,7 @@ impl Problem {
 
 /// Describes why none of the bootstrap addresses leads to a broker.
 pub fn connection_problem(probes: &[Probe], origin: AddressOrigin, local: Option<&LocalNodes>) -> Problem {
-    let mut failures: BTreeMap<&ProbeFailure, Vec<&str>> = BTreeMap::new();
+    let mut failures: SortedMap<&ProbeFailure, Vec<&str>> = SortedMap::new();
     for probe in probes {
         if let Err(failure) = &probe.result {
             failures.entry(failure).or_default().push(&probe.address);
@@ -289,7 +289,7 @@ impl ClusterHealth {
         }
         let replicas = self.topics.values().flat_map(|topic| &topic.partitions).flat_map(|one| &one.replicas);
         let expected = replicas.map(|id| id.0).chain(local.into_iter().flat_map(|local| local.ports.values().copied()));
-        let fenced: BTreeSet<i32> =
+        let fenced: SortedSet<i32> =
             expected.filter(|id| !self.brokers.contains_key(&BrokerId(*id)) && !has_fault(*id)).collect();
         let state = if local.is_some() { "running, but fenced" } else { "down or fenced" };
         messages.extend(fenced.iter().map(|id| format!("broker {id} is {state}")));

@@ -14,12 +14,10 @@ use client::{
     BrokerId, ClientError, ErrorCode, PartitionName,
     admin::{Admin, ElectionType, Reassignment},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::wording::counted;
 use runtime::time;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 use tracing::Level;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -112,7 +110,7 @@ impl<'a> ReplicaMover<'a> {
     async fn execute(&mut self, survey: &PlacementSurvey, mut pending: Vec<PartitionMove>) -> Result<(), ClientError> {
         let (session, total) = (self.session, pending.len() + survey.running.len());
         self.obstacle = None;
-        let mut limited = BTreeSet::new();
+        let mut limited = SortedSet::new();
         let (mut reported_at, mut awaited) = (time::now(), None);
         if total == 0 {
             return Ok(());
@@ -156,13 +154,13 @@ impl<'a> ReplicaMover<'a> {
         &mut self,
         survey: &PlacementSurvey,
         pending: &mut Vec<PartitionMove>,
-        live: &BTreeSet<BrokerId>,
+        live: &SortedSet<BrokerId>,
     ) -> Result<Reassignments, ClientError> {
         let mut running = self.session.admin.list_partition_reassignments().await?;
         let selected = select(pending, &running, &(live - &self.goal.drained), &self.goal.drained, self.concurrency);
-        let topics: BTreeSet<String> = selected.iter().map(|change| change.tp.topic.to_string()).collect();
+        let topics: SortedSet<String> = selected.iter().map(|change| change.tp.topic.to_string()).collect();
         let described = survey::describe(self.session, &Vec::from_iter(topics)).await?;
-        let (mut batch, mut cancelled) = (Vec::new(), BTreeMap::new());
+        let (mut batch, mut cancelled) = (Vec::new(), SortedMap::new());
         for change in selected.iter().copied() {
             let Some((topic_id, now)) = described.get(&change.tp) else { continue };
             let current = running.get(&change.tp);
@@ -182,7 +180,7 @@ impl<'a> ReplicaMover<'a> {
             running.insert(change.tp.clone(), Reassignment { sources, target: change.to.clone() });
             batch.push(change.clone());
         }
-        let handled: BTreeSet<PartitionName> = selected.into_iter().map(|change| change.tp.clone()).collect();
+        let handled: SortedSet<PartitionName> = selected.into_iter().map(|change| change.tp.clone()).collect();
         // The throttle precedes the reassignments in the metadata log, so no broker copies without it.
         self.throttle.cover(self.session, &running).await?;
         if !cancelled.is_empty() {
@@ -218,12 +216,12 @@ fn must_cancel(current: &Reassignment, target: &[BrokerId], isr: &[BrokerId]) ->
 fn select<'a>(
     pending: &'a [PartitionMove],
     running: &Reassignments,
-    usable: &BTreeSet<BrokerId>,
-    drained: &BTreeSet<BrokerId>,
+    usable: &SortedSet<BrokerId>,
+    drained: &SortedSet<BrokerId>,
     concurrency: usize,
 ) -> Vec<&'a PartitionMove> {
     let is_usable = |replicas: &[BrokerId]| replicas.iter().all(|id| usable.contains(id));
-    let mut copying: BTreeMap<BrokerId, usize> = BTreeMap::new();
+    let mut copying: SortedMap<BrokerId, usize> = SortedMap::new();
     // A reassignment that is stuck or about to be replaced must not hold up the others.
     for id in running.values().filter(|current| is_usable(&current.target)).flat_map(Reassignment::adding) {
         *copying.entry(id).or_default() += 1;
@@ -245,8 +243,8 @@ fn select<'a>(
 fn awaited_brokers(
     pending: &[PartitionMove],
     running: &Reassignments,
-    live: &BTreeSet<BrokerId>,
-) -> BTreeSet<BrokerId> {
+    live: &SortedSet<BrokerId>,
+) -> SortedSet<BrokerId> {
     let targets = pending.iter().map(|change| &change.to).chain(running.values().map(|current| &current.target));
     let sources = running.values().map(|current| &current.sources);
     let lost = sources.filter(|sources| !sources.iter().any(|id| live.contains(id)));
@@ -259,16 +257,16 @@ async fn bytes_left(
     survey: &PlacementSurvey,
     pending: &[PartitionMove],
     running: &Reassignments,
-    live: &BTreeSet<BrokerId>,
+    live: &SortedSet<BrokerId>,
 ) -> u64 {
-    let mut copying: BTreeMap<BrokerId, Vec<PartitionName>> = BTreeMap::new();
+    let mut copying: SortedMap<BrokerId, Vec<PartitionName>> = SortedMap::new();
     for (tp, reassignment) in running {
         reassignment.adding().for_each(|id| copying.entry(id).or_default().push(tp.clone()));
     }
     let mut left: u64 = pending.iter().map(|change| survey.bytes_to_copy(change)).sum();
     let admin = Admin::new(session.cluster.clone(), PROGRESS_TIMEOUT);
     for (id, partitions) in copying {
-        let mut copied = BTreeMap::new();
+        let mut copied = SortedMap::new();
         if live.contains(&id) {
             copied = admin.log_sizes(id, Some(&partitions)).await.unwrap_or_default();
         }

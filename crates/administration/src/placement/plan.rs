@@ -9,10 +9,10 @@
 //! a matroid, so the counts are optimal once no such path remains. The cost grows linearly with the partitions.
 
 use client::{BrokerId, PartitionName};
-use std::collections::{BTreeMap, BTreeSet};
+use collections::{SortedMap, SortedSet};
 
 /// The replicas of each partition, preferred leader first.
-pub type ReplicaAssignment = BTreeMap<PartitionName, Vec<BrokerId>>;
+pub type ReplicaAssignment = SortedMap<PartitionName, Vec<BrokerId>>;
 
 /// The replicas that a plan may move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub struct TooFewBrokers {
 /// # Errors
 /// A replication factor exceeds the number of those brokers.
 pub fn plan(
-    racks: &BTreeMap<BrokerId, Option<String>>,
+    racks: &SortedMap<BrokerId, Option<String>>,
     assignment: &ReplicaAssignment,
     scope: PlanScope,
 ) -> Result<Vec<PartitionMove>, TooFewBrokers> {
@@ -263,7 +263,7 @@ struct Search {
 /// What one broker can pass on at one price.
 #[derive(Clone)]
 struct Offers {
-    partitions: BTreeSet<usize>,
+    partitions: SortedSet<usize>,
     /// For each other broker, how many of the partitions it can take.
     counts: Vec<usize>,
     /// For each other broker, the search for such a partition.
@@ -283,7 +283,7 @@ impl<'a> Balancer<'a> {
     fn new(layout: &'a mut Layout, unit: Unit) -> Self {
         let (brokers, partitions) = (layout.racks.len(), layout.replicas.len());
         let searches = vec![Search { cursor: 0, surplus_min: usize::MAX }; brokers];
-        let none = Offers { partitions: BTreeSet::new(), counts: vec![0; brokers], searches };
+        let none = Offers { partitions: SortedSet::new(), counts: vec![0; brokers], searches };
         let mut balancer =
             Self { loads: Loads::new(layout), layout, unit, offers: vec![[none.clone(), none]; brokers] };
         (0..partitions).for_each(|partition| balancer.account(partition, true));

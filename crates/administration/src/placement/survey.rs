@@ -8,25 +8,23 @@ use client::{
     BrokerId, ClientError, ErrorCode, PartitionName, TopicId,
     admin::{Admin, BrokerDescription, PartitionDescription, Reassignment},
 };
+use collections::{SortedMap, SortedSet};
 use futures_util::future::try_join_all;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// The time that a broker has to list its logs. It is short, so that a survey starts again when a broker has failed.
 const LOG_SIZES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reassignments in progress.
-pub type Reassignments = BTreeMap<PartitionName, Reassignment>;
+pub type Reassignments = SortedMap<PartitionName, Reassignment>;
 
 /// Partitions, each with the id of its topic.
-pub type DescribedPartitions = BTreeMap<PartitionName, (TopicId, PartitionDescription)>;
+pub type DescribedPartitions = SortedMap<PartitionName, (TopicId, PartitionDescription)>;
 
 /// What a command is to achieve.
 pub struct PlacementGoal {
     /// The brokers that are to have no replicas.
-    pub drained: BTreeSet<BrokerId>,
+    pub drained: SortedSet<BrokerId>,
     /// The replicas that may move.
     pub scope: PlanScope,
 }
@@ -34,7 +32,7 @@ pub struct PlacementGoal {
 /// The placement of all replicas, including those of internal topics.
 pub struct PlacementSurvey {
     /// The brokers, live or fenced.
-    pub brokers: BTreeMap<BrokerId, BrokerDescription>,
+    pub brokers: SortedMap<BrokerId, BrokerDescription>,
     /// The partitions as one of the brokers describes them.
     pub partitions: DescribedPartitions,
     /// The reassignments that were in progress during the survey.
@@ -42,11 +40,11 @@ pub struct PlacementSurvey {
     /// The replicas once those reassignments are complete.
     pub assignment: ReplicaAssignment,
     /// The size of each log on each live broker.
-    logs: BTreeMap<BrokerId, BTreeMap<PartitionName, u64>>,
+    logs: SortedMap<BrokerId, SortedMap<PartitionName, u64>>,
 }
 
 /// Returns the brokers that are registered and not fenced.
-pub async fn live_brokers(session: &PlacementSession) -> Result<BTreeSet<BrokerId>, ClientError> {
+pub async fn live_brokers(session: &PlacementSession) -> Result<SortedSet<BrokerId>, ClientError> {
     Ok(session.admin.describe_cluster().await?.brokers.iter().map(|broker| broker.broker_id).collect())
 }
 
@@ -73,7 +71,7 @@ impl PlacementSurvey {
     /// Asks the controller and every live broker.
     pub async fn take(session: &PlacementSession) -> Result<Self, ClientError> {
         let brokers = session.admin.list_brokers().await?.into_iter();
-        let brokers: BTreeMap<_, _> = brokers.map(|broker| (broker.broker_id, broker)).collect();
+        let brokers: SortedMap<_, _> = brokers.map(|broker| (broker.broker_id, broker)).collect();
         let live = brokers.values().filter(|broker| !broker.is_fenced).map(|broker| broker.broker_id);
         let admin = &Admin::new(session.cluster.clone(), LOG_SIZES_TIMEOUT);
         let sizes = live.map(|id| async move { admin.log_sizes(id, None).await.map(|sizes| (id, sizes)) });
@@ -114,8 +112,8 @@ impl PlacementSurvey {
 
     /// Returns the partitions that have a log on a live broker but are not described. Metadata omits the topics that
     /// ACLs hide.
-    pub fn hidden_partitions(&self) -> BTreeSet<&PartitionName> {
-        self.logs.values().flat_map(BTreeMap::keys).filter(|tp| !self.partitions.contains_key(*tp)).collect()
+    pub fn hidden_partitions(&self) -> SortedSet<&PartitionName> {
+        self.logs.values().flat_map(SortedMap::keys).filter(|tp| !self.partitions.contains_key(*tp)).collect()
     }
 
     /// Checks that the broker has no replica of a hidden partition. A broker that is down may have one of each.

@@ -12,15 +12,15 @@ use client::{
     BrokerId, ClientError, ErrorCode,
     admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource},
 };
+use collections::{SortedMap, SortedSet};
 use metadata::config::{ConfigSource, values::parse_list};
-use std::collections::{BTreeMap, BTreeSet};
 
 const RATE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const REPLICA_KEYS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 /// The number of topics in one DescribeConfigs request.
 const TOPICS_PER_REQUEST: usize = 500;
 
-type Configs = BTreeMap<String, ConfigEntry>;
+type Configs = SortedMap<String, ConfigEntry>;
 /// The command's entries for each of [`REPLICA_KEYS`].
 type ReplicaLists = [Vec<String>; 2];
 
@@ -58,9 +58,9 @@ pub struct ReplicationThrottle {
     /// The rate in bytes per second, if reassignments are throttled.
     pub rate: Option<u64>,
     /// The topics that may have entries, with those entries if they are certain.
-    topics: BTreeMap<String, Option<ReplicaLists>>,
+    topics: SortedMap<String, Option<ReplicaLists>>,
     /// The rates that may be set.
-    rates: BTreeSet<(BrokerId, &'static str)>,
+    rates: SortedSet<(BrokerId, &'static str)>,
 }
 
 impl ReplicationThrottle {
@@ -81,7 +81,7 @@ impl ReplicationThrottle {
                 }
             }
         }
-        let topics: BTreeSet<&str> = survey.partitions.keys().map(|tp| &*tp.topic).collect();
+        let topics: SortedSet<&str> = survey.partitions.keys().map(|tp| &*tp.topic).collect();
         for chunk in Vec::from_iter(topics).chunks(TOPICS_PER_REQUEST) {
             for (topic, lists) in describe_lists(session, chunk).await? {
                 if lists.iter().any(|list| parse_list(list).any(is_marked_entry)) {
@@ -111,17 +111,17 @@ impl ReplicationThrottle {
                 (session.announce)(tracing::Level::WARN, &format!("broker {id} keeps its own {key}={value}"));
             }
         }
-        alter(session, BTreeMap::from([(ConfigResource::Broker(Some(id)), changes)])).await
+        alter(session, SortedMap::from([(ConfigResource::Broker(Some(id)), changes)])).await
     }
 
     /// Makes the topics list exactly the replicas of these reassignments, besides the user's entries.
     pub async fn cover(&mut self, session: &PlacementSession, running: &Reassignments) -> Result<(), ClientError> {
-        let wanted = if self.rate.is_some() { replica_lists(running) } else { BTreeMap::new() };
+        let wanted = if self.rate.is_some() { replica_lists(running) } else { SortedMap::new() };
         let is_current = |topic: &String| self.topics.get(topic).map(Option::as_ref) == wanted.get(topic).map(Some);
-        let stale: BTreeSet<String> =
+        let stale: SortedSet<String> =
             wanted.keys().chain(self.topics.keys()).filter(|topic| !is_current(topic)).cloned().collect();
         for chunk in Vec::from_iter(stale.iter().map(String::as_str)).chunks(TOPICS_PER_REQUEST) {
-            let mut changes = BTreeMap::new();
+            let mut changes = SortedMap::new();
             for (topic, lists) in describe_lists(session, chunk).await? {
                 let own = wanted.get(&topic).cloned().unwrap_or_default();
                 let change = |at: usize| Some((REPLICA_KEYS[at].to_owned(), rewrite(&lists[at], &own[at])?));
@@ -145,7 +145,7 @@ impl ReplicationThrottle {
     pub async fn remove(&mut self, session: &PlacementSession) -> Result<(), ClientError> {
         self.cover(session, &Reassignments::new()).await?;
         let live = survey::live_brokers(session).await?;
-        for id in self.rates.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>() {
+        for id in self.rates.iter().map(|(id, _)| *id).collect::<SortedSet<_>>() {
             if !live.contains(&id) || self.remove_rates(session, id).await.is_err() {
                 let message = format!("cannot remove the throttle rate of broker {id}: the next run removes it");
                 (session.announce)(tracing::Level::WARN, &message);
@@ -169,7 +169,7 @@ impl ReplicationThrottle {
         let configs = describe_broker(session, id).await?;
         let own = RATE_KEYS.into_iter().filter(|key| self.may_change(&configs, id, key));
         let changes = own.map(|key| (key.to_owned(), AlterConfigOp::Delete)).collect();
-        alter(session, BTreeMap::from([(ConfigResource::Broker(Some(id)), changes)])).await
+        alter(session, SortedMap::from([(ConfigResource::Broker(Some(id)), changes)])).await
     }
 
     fn may_change(&self, configs: &Configs, id: BrokerId, key: &'static str) -> bool {
@@ -192,8 +192,8 @@ fn broker_value<'a>(configs: &'a Configs, key: &str) -> Option<Option<&'a str>> 
 }
 
 /// Returns the entries by topic: any old replica may lead, and each new one follows (`ReassignPartitionsCommand`).
-fn replica_lists(running: &Reassignments) -> BTreeMap<String, ReplicaLists> {
-    let mut topics: BTreeMap<String, ReplicaLists> = BTreeMap::new();
+fn replica_lists(running: &Reassignments) -> SortedMap<String, ReplicaLists> {
+    let mut topics: SortedMap<String, ReplicaLists> = SortedMap::new();
     for (tp, reassignment) in running.iter().filter(|(_, reassignment)| reassignment.adding().next().is_some()) {
         let [leaders, followers] = topics.entry(tp.topic.to_string()).or_default();
         let entry = |id: BrokerId| format!("0{}:0{id}", tp.partition);
@@ -241,7 +241,7 @@ async fn describe_lists(
 
 async fn alter(
     session: &PlacementSession,
-    mut changes: BTreeMap<ConfigResource, AlterConfigOps>,
+    mut changes: SortedMap<ConfigResource, AlterConfigOps>,
 ) -> Result<(), ClientError> {
     changes.retain(|_, operations| !operations.is_empty());
     let outcomes = session.admin.incremental_alter_configs(&changes, false).await?;

@@ -9,6 +9,7 @@ use crate::{
     ledger::Ledger,
 };
 use broker_event::{OffsetsAction, ReplicaEvent};
+use collections::{SortedMap, SortedSet};
 use groups::{
     ids::{Generation, GroupEpoch, MemberEpoch},
     record::{
@@ -19,10 +20,7 @@ use groups::{
 use metadata::event::ControllerEvent;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::*;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 use storage::event::{AppendOrigin, LogEvent};
 use uuid::Uuid;
 
@@ -64,7 +62,7 @@ pub fn orders() -> TopicPartition {
 }
 
 /// Builds a set of broker ids.
-pub fn set(ids: &[i32]) -> BTreeSet<BrokerId> {
+pub fn set(ids: &[i32]) -> SortedSet<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
@@ -214,8 +212,8 @@ impl Fixture {
                 leading: false,
                 high_watermark: Offset(to),
                 log_end_offset: Offset(to),
-                isr: BTreeSet::new(),
-                maximal_isr: BTreeSet::new(),
+                isr: SortedSet::new(),
+                maximal_isr: SortedSet::new(),
                 effective_min_isr: 2,
             },
         )
@@ -338,8 +336,8 @@ pub fn generation_with_member(number: i32, member: &str, instance: Option<&str>)
 /// revocation.
 pub fn assignment(member: &str, epoch: i32, assigned: &[i32], pending_revocation: &[i32]) -> GroupRecord {
     let partitions = |indexes: &[i32]| {
-        let indexes: BTreeSet<_> = indexes.iter().copied().map(PartitionIndex).collect();
-        BTreeMap::from([(orders().topic_id, indexes)])
+        let indexes: SortedSet<_> = indexes.iter().copied().map(PartitionIndex).collect();
+        SortedMap::from([(orders().topic_id, indexes)])
     };
     let value = CurrentAssignmentValue {
         member_epoch: MemberEpoch(epoch),
@@ -347,7 +345,7 @@ pub fn assignment(member: &str, epoch: i32, assigned: &[i32], pending_revocation
         state: MemberState::Stable,
         assigned: partitions(assigned),
         pending_revocation: partitions(pending_revocation),
-        assignment_epochs: BTreeMap::new(),
+        assignment_epochs: SortedMap::new(),
     };
     GroupRecord::CurrentAssignment { group: "readers".into(), member: member.into(), value: Some(value) }
 }

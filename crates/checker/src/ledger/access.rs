@@ -10,16 +10,14 @@ use crate::{
         observed::{AnyEvent, ObservedEvent},
     },
 };
+use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::record::Record;
 use protocol::{
     acl::AclOperation,
     ids::{BrokerId, MetadataOffset, Offset, TopicPartition},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use std::net::IpAddr;
 use storage::event::LogEvent;
 
 /// The history of permissions in a secured run.
@@ -28,15 +26,15 @@ pub struct AccessHistory {
     /// `allow.everyone.if.no.acl.found`
     pub allows_unprotected: bool,
     /// The rules, by the first image offset at which they apply.
-    versions: BTreeMap<MetadataOffset, AccessRules>,
+    versions: SortedMap<MetadataOffset, AccessRules>,
     /// The offset of the latest creation of each topic, by name.
-    topics: BTreeMap<String, MetadataOffset>,
+    topics: SortedMap<String, MetadataOffset>,
     /// Every request so far, by id.
-    requests: BTreeMap<u64, SentRequest>,
+    requests: SortedMap<u64, SentRequest>,
     /// The requests that have no reply yet.
-    pending: BTreeSet<u64>,
+    pending: SortedSet<u64>,
     /// The controllers that consider themselves active. A deposed one may not have noticed yet.
-    active: BTreeSet<BrokerId>,
+    active: SortedSet<BrokerId>,
 }
 
 /// A tenant's request, with what is known about when it was authorized.
@@ -52,7 +50,7 @@ pub struct SentRequest {
     broker_since: MetadataOffset,
     /// While the request is pending: the log end offsets of its broker at the start, and each later append with the
     /// broker's image at that time.
-    log_ends: BTreeMap<TopicPartition, Offset>,
+    log_ends: SortedMap<TopicPartition, Offset>,
     appends: Vec<(TopicPartition, Offset, MetadataOffset)>,
 }
 

@@ -1,6 +1,5 @@
 //! Pure. A log in the ledger: the headers of its batches.
 
-use crate::ledger::sorted_map::count_below;
 use protocol::{
     ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence},
     record_batch::EndTransactionMarker,
@@ -79,7 +78,7 @@ impl Batches {
 
     /// Returns the batch that contains this offset.
     pub fn containing(&self, offset: Offset) -> Option<&Batch> {
-        let batch = self.batches.get(count_below(&self.batches, |batch| batch.last_offset < offset))?;
+        let batch = self.batches.get(self.batches.partition_point(|batch| batch.last_offset < offset))?;
         (batch.base_offset <= offset).then_some(batch)
     }
 
@@ -90,7 +89,7 @@ impl Batches {
     }
 
     fn count_below(&self, offset: Offset) -> usize {
-        count_below(&self.batches, |batch| batch.base_offset < offset)
+        self.batches.partition_point(|batch| batch.base_offset < offset)
     }
 
     pub(super) fn push(&mut self, batch: Batch) {
@@ -102,7 +101,7 @@ impl Batches {
     }
 
     pub(super) fn truncate(&mut self, to: Offset) {
-        let keep = count_below(&self.batches, |batch| batch.end() <= to);
+        let keep = self.batches.partition_point(|batch| batch.end() <= to);
         self.batches.truncate(keep);
     }
 }

@@ -2,16 +2,16 @@
 
 use super::Ledger;
 use crate::event::Budget;
+use collections::{SortedMap, SortedSet};
 use metadata::{image::PartitionImage, record::ConfigResource};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// The bit flips that were injected into one replica's log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReplicaCorruption {
     /// The base offsets of the corrupt batches.
-    offsets: BTreeSet<Offset>,
+    offsets: SortedSet<Offset>,
     /// Whether the corrupt batches have been removed, and the replica has not rejoined the ISR since.
     removed: bool,
     /// The upper bound (exclusive) of the offsets that were lost with the corrupt batches.
@@ -25,7 +25,7 @@ impl Ledger {
     /// data was lost, any number may be killed. A corrupt replica counts as having lost data until it is re-replicated.
     ///
     /// `at_risk` lists the brokers that may crash at any time, each with whether that crash may lose future writes.
-    pub fn may_crash(&self, broker: BrokerId, power: bool, at_risk: &BTreeMap<BrokerId, bool>) -> bool {
+    pub fn may_crash(&self, broker: BrokerId, power: bool, at_risk: &SortedMap<BrokerId, bool>) -> bool {
         let Some(node) = self.nodes.get(&broker).filter(|_| self.budget != Budget::Beyond) else { return true };
         node.replicas.keys().all(|tp| self.tolerates_crash(broker, *tp, power, at_risk))
     }
@@ -36,7 +36,7 @@ impl Ledger {
         broker: BrokerId,
         tp: TopicPartition,
         power: bool,
-        at_risk: &BTreeMap<BrokerId, bool>,
+        at_risk: &SortedMap<BrokerId, bool>,
     ) -> bool {
         let Some(own) = self.replica(broker, tp) else { return true };
         let lossy = (power && (own.log_end_offset > own.synced || at_risk.get(&broker) == Some(&true)))
@@ -51,7 +51,7 @@ impl Ledger {
         &self,
         broker: BrokerId,
         tp: TopicPartition,
-        at_risk: &BTreeMap<BrokerId, bool>,
+        at_risk: &SortedMap<BrokerId, bool>,
     ) -> bool {
         let others = self.others(broker, tp, at_risk);
         1 + others.unclean.len() < self.guaranteed_copies(tp) && self.has_complete_peer(broker, tp, &others.unclean)
@@ -62,14 +62,14 @@ impl Ledger {
     /// `min.insync.replicas` alone does not ensure that. As in Kafka, cancelling a reassignment removes the adding
     /// replicas from the ISR, however few members remain, and no replica takes their place in the ELR. A cancellation
     /// may also follow the fault, so a budget that withholds faults does not rely on an adding replica.
-    fn has_complete_peer(&self, broker: BrokerId, tp: TopicPartition, unclean: &BTreeSet<BrokerId>) -> bool {
+    fn has_complete_peer(&self, broker: BrokerId, tp: TopicPartition, unclean: &SortedSet<BrokerId>) -> bool {
         let Some(state) = self.image.partition(tp) else { return true };
         let counts = |id: &BrokerId| self.budget == Budget::Beyond || !state.adding_replicas.contains(id);
         state.isr.iter().chain(&state.elr).any(|id| *id != broker && !unclean.contains(id) && counts(id))
     }
 
     /// Returns whether `broker` may lose all its data, which adds one replica with data loss to each of its partitions.
-    pub fn may_lose_disk(&self, broker: BrokerId, at_risk: &BTreeMap<BrokerId, bool>) -> bool {
+    pub fn may_lose_disk(&self, broker: BrokerId, at_risk: &SortedMap<BrokerId, bool>) -> bool {
         let Some(node) = self.nodes.get(&broker) else { return true };
         self.may_lose(broker, node.replicas.keys(), at_risk)
     }
@@ -79,7 +79,7 @@ impl Ledger {
         &self,
         broker: BrokerId,
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
-        at_risk: &BTreeMap<BrokerId, bool>,
+        at_risk: &SortedMap<BrokerId, bool>,
     ) -> bool {
         self.budget == Budget::Beyond
             || partitions.into_iter().all(|tp| self.tolerates_lost_replica(broker, *tp, at_risk))
@@ -91,8 +91,8 @@ impl Ledger {
     pub fn tolerates_loss_of(
         &self,
         broker: BrokerId,
-        gone: &BTreeSet<BrokerId>,
-        at_risk: &BTreeMap<BrokerId, bool>,
+        gone: &SortedSet<BrokerId>,
+        at_risk: &SortedMap<BrokerId, bool>,
     ) -> bool {
         let remains = |id: &&BrokerId| **id != broker && !gone.contains(id);
         let is_intact = |leader: BrokerId, tp| {
@@ -154,7 +154,12 @@ impl Ledger {
 
     /// Returns whether a replica may be corrupted. It then counts as having lost data, and the ISR must contain another
     /// replica that is intact.
-    pub fn may_corrupt(&self, broker: BrokerId, partition: TopicPartition, at_risk: &BTreeMap<BrokerId, bool>) -> bool {
+    pub fn may_corrupt(
+        &self,
+        broker: BrokerId,
+        partition: TopicPartition,
+        at_risk: &SortedMap<BrokerId, bool>,
+    ) -> bool {
         self.replica(broker, partition).is_some()
             && (self.budget == Budget::Beyond || self.tolerates_corruption(broker, partition, at_risk))
     }
@@ -164,7 +169,7 @@ impl Ledger {
         &self,
         broker: BrokerId,
         tp: TopicPartition,
-        at_risk: &BTreeMap<BrokerId, bool>,
+        at_risk: &SortedMap<BrokerId, bool>,
     ) -> bool {
         self.has_intact_isr_peer(broker, tp) && self.tolerates_lost_replica(broker, tp, at_risk)
     }
@@ -229,8 +234,13 @@ impl Ledger {
         self.lowest_min_isr.get(&partition).copied().unwrap_or_else(|| self.min_isrs(partition).min().unwrap_or(1))
     }
 
-    fn others(&self, broker: BrokerId, partition: TopicPartition, at_risk: &BTreeMap<BrokerId, bool>) -> OtherReplicas {
-        let mut others = OtherReplicas { unclean: BTreeSet::new(), lossy: false };
+    fn others(
+        &self,
+        broker: BrokerId,
+        partition: TopicPartition,
+        at_risk: &SortedMap<BrokerId, bool>,
+    ) -> OtherReplicas {
+        let mut others = OtherReplicas { unclean: SortedSet::new(), lossy: false };
         for (id, node) in self.nodes.iter().filter(|(id, _)| **id != broker) {
             let (risk, corrupt) = (at_risk.get(id), self.corruption.contains_key(&(*id, partition)));
             let Some(replica) = node.replicas.get(&partition) else {
@@ -324,7 +334,7 @@ impl Ledger {
 /// The data loss that the other replicas of a partition have already suffered.
 struct OtherReplicas {
     /// The replicas that cannot be relied on to still have their data.
-    unclean: BTreeSet<BrokerId>,
+    unclean: SortedSet<BrokerId>,
     /// Whether any of them lost data, or is at risk of losing data.
     lossy: bool,
 }
@@ -347,7 +357,7 @@ mod tests {
 
     fn tolerates_loss_of(ledger: &Ledger, broker: i32, gone: &[i32]) -> bool {
         let gone = gone.iter().map(|id| BrokerId(*id)).collect();
-        ledger.tolerates_loss_of(BrokerId(broker), &gone, &BTreeMap::new())
+        ledger.tolerates_loss_of(BrokerId(broker), &gone, &SortedMap::new())
     }
 
     #[test]
@@ -367,8 +377,8 @@ mod tests {
         assert!(!tolerates_loss_of(&crashed(committed()).ledger, 2, &[]));
         let corrupted = ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) };
         assert!(!tolerates_loss_of(&committed().inject(corrupted).ledger, 2, &[]));
-        let at_risk = BTreeMap::from([(BrokerId(1), false)]);
-        assert!(!committed().ledger.tolerates_loss_of(BrokerId(2), &BTreeSet::new(), &at_risk));
+        let at_risk = SortedMap::from([(BrokerId(1), false)]);
+        assert!(!committed().ledger.tolerates_loss_of(BrokerId(2), &SortedSet::new(), &at_risk));
     }
 
     #[test]
@@ -377,7 +387,7 @@ mod tests {
             let began =
                 ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![3]) };
             let ledger = fixture().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).inject(began).ledger;
-            ledger.may_lose_disk(BrokerId(broker), &BTreeMap::new())
+            ledger.may_lose_disk(BrokerId(broker), &SortedMap::new())
         };
         assert!(!may_lose_disk("directory-unreadable", 2));
         assert!(may_lose_disk("directory-unreadable", 3) && may_lose_disk("pause", 2));
@@ -400,7 +410,7 @@ mod tests {
                 removing_replicas: None,
             };
             let ledger = fixture().high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]).record(change).ledger;
-            ledger.may_lose_disk(BrokerId(broker), &BTreeMap::new())
+            ledger.may_lose_disk(BrokerId(broker), &SortedMap::new())
         };
         assert!(may_lose_disk(1, &[1, 3], &[], &[]) && may_lose_disk(1, &[1], &[2], &[]));
         assert!(!may_lose_disk(1, &[1], &[], &[]), "a cancellation has left one complete replica");

@@ -7,27 +7,27 @@
 
 use super::{Batch, Ledger, Replica};
 use crate::event::NamedPartition;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::{BatchKind, CleanedBatch};
 
 /// The changes that log compaction made to the replicas of one partition.
 #[derive(Clone, Debug, Default)]
 pub struct CompactionHistory {
     /// The batches that were removed from at least one replica, as they were written.
-    removed_batches: BTreeMap<Offset, Batch>,
+    removed_batches: SortedMap<Offset, Batch>,
     /// The base offsets and leader epochs of all batches ever removed from a replica, including those of superseded
     /// logs: another replica may still have such a log.
-    ever_removed: BTreeMap<Offset, BTreeSet<LeaderEpoch>>,
+    ever_removed: SortedMap<Offset, SortedSet<LeaderEpoch>>,
     /// The original CRC of each rewritten batch, by its base offset and its new CRC.
-    original_crcs: BTreeMap<(Offset, u32), u32>,
+    original_crcs: SortedMap<(Offset, u32), u32>,
     /// The offsets of the records that were removed from at least one replica.
-    removed: BTreeSet<Offset>,
+    removed: SortedSet<Offset>,
     /// The highest log end offset at which a replica removed records. Any record below it may have superseded them.
     pub(super) compared_to: Offset,
     /// Every marker that was appended, by base offset and CRC. Compaction may empty its batch, and log recovery reports
     /// only the header.
-    pub(super) markers: BTreeMap<(Offset, u32), BatchKind>,
+    pub(super) markers: SortedMap<(Offset, u32), BatchKind>,
 }
 
 impl CompactionHistory {

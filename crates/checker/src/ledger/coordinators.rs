@@ -3,11 +3,9 @@
 
 use super::{Batch, CommittedLog, Ledger};
 use broker_event::TransactionEvent;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 use transactions::{
     metadata::{TransactionMetadata, TransactionState},
     record::{TransactionRecord, TransactionalId},
@@ -42,22 +40,22 @@ pub struct TransactionLogs {
     /// The number of records that were appended with the successor of an exhausted producer id.
     pub next_producer_ids: u64,
     /// The number of records that were appended with each state.
-    counts: BTreeMap<TransactionState, u64>,
+    counts: SortedMap<TransactionState, u64>,
     /// Every batch that was ever appended, by partition, leader epoch and base offset.
-    appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), Arc<[TransactionRecord]>>,
+    appended: SortedMap<(TopicPartition, LeaderEpoch, Offset), Arc<[TransactionRecord]>>,
     /// The offset up to which each partition's committed log has been applied to `stored`.
-    applied: BTreeMap<TopicPartition, Offset>,
+    applied: SortedMap<TopicPartition, Offset>,
     /// The partitions that have had a failed write.
-    pub(super) failed: BTreeSet<TopicPartition>,
-    stored: BTreeMap<TransactionalId, Arc<TransactionMetadata>>,
+    pub(super) failed: SortedSet<TopicPartition>,
+    stored: SortedMap<TransactionalId, Arc<TransactionMetadata>>,
     /// When a coordinator last appended a record of each transactional id, and its state.
-    last_written: BTreeMap<TransactionalId, (u64, Option<TransactionState>)>,
+    last_written: SortedMap<TransactionalId, (u64, Option<TransactionState>)>,
     /// Since when all those records of an id have had that state.
-    state_written_at: BTreeMap<TransactionalId, u64>,
+    state_written_at: SortedMap<TransactionalId, u64>,
     /// The committed states of each transactional id, each with the time of its commit.
-    states: BTreeMap<TransactionalId, Vec<(u64, StoredState)>>,
+    states: SortedMap<TransactionalId, Vec<(u64, StoredState)>>,
     /// The transactional id that last had each producer id.
-    owners: BTreeMap<ProducerId, TransactionalId>,
+    owners: SortedMap<ProducerId, TransactionalId>,
 }
 
 impl TransactionLogs {

@@ -2,7 +2,7 @@
 //! sweep prints the counts, so that an exemption which hides much is noticed.
 
 use super::Ledger;
-use std::collections::BTreeMap;
+use collections::SortedMap;
 
 /// Why a check that failed is not a violation. `docs/invariants.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +82,7 @@ impl Ledger {
     }
 
     /// Returns how often each exemption has applied, by name.
-    pub fn exemptions(&self) -> BTreeMap<String, u64> {
+    pub fn exemptions(&self) -> SortedMap<String, u64> {
         let history = self.client_transactions.stats();
         let of_history =
             [(Exemption::LateTransactionRequest, history.forgiven), (Exemption::ExpiredOffset, history.reprocessed)];

@@ -9,6 +9,7 @@ pub use offsets::LoggedOffset;
 use super::Ledger;
 use crate::event::PartitionName;
 use broker_event::{OffsetsAction, ReplicaEvent};
+use collections::SortedMap;
 use groups::{
     ids::{Generation, GroupEpoch, GroupId, MemberEpoch, MemberId},
     record::{ClassicGroupValue, CommittedOffset, CurrentAssignmentValue, Record},
@@ -17,7 +18,7 @@ use protocol::{
     ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition},
     transaction::TransactionResult,
 };
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 /// What a coordinator wrote in one batch.
 #[derive(Clone, Debug)]
@@ -63,12 +64,12 @@ struct GroupIndex {
 /// The batches of each partition of `__consumer_offsets`, in offset order.
 #[derive(Clone, Debug, Default)]
 pub struct GroupLogs {
-    partitions: BTreeMap<TopicPartition, Vec<GroupBatch>>,
-    indexes: BTreeMap<GroupId, BTreeMap<TopicPartition, GroupIndex>>,
+    partitions: SortedMap<TopicPartition, Vec<GroupBatch>>,
+    indexes: SortedMap<GroupId, SortedMap<TopicPartition, GroupIndex>>,
     /// The highest leader epoch in which a coordinator has loaded each partition.
-    loaded: BTreeMap<TopicPartition, LeaderEpoch>,
+    loaded: SortedMap<TopicPartition, LeaderEpoch>,
     /// Every batch that was ever appended, by partition, leader epoch and base offset.
-    appended: BTreeMap<(TopicPartition, LeaderEpoch, Offset), BatchContents>,
+    appended: SortedMap<(TopicPartition, LeaderEpoch, Offset), BatchContents>,
 }
 
 impl GroupLogs {

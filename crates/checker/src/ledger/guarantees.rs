@@ -6,6 +6,7 @@
 
 use super::Ledger;
 use crate::event::{Budget, ClusterEvent, DiskChange};
+use collections::SortedMap;
 use metadata::{
     config::{ElectionConfig, RecoveryStrategy},
     image::Image,
@@ -13,7 +14,6 @@ use metadata::{
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use protocol::topic_name::OFFSETS_TOPIC;
-use std::collections::BTreeMap;
 
 /// How long after it was sent an operator's request may still reach the controller, in nanoseconds.
 const REQUEST_DELAY_MAX: u64 = 21_000_000_000;
@@ -51,7 +51,7 @@ impl Ledger {
         if self.budget != Budget::Beyond {
             return;
         }
-        let none = BTreeMap::new();
+        let none = SortedMap::new();
         let hosted = |broker: i32| self.nodes.get(&BrokerId(broker)).into_iter().flat_map(|node| node.replicas.keys());
         let exceeds = |broker: i32, tp: &&TopicPartition| !self.tolerates_lost_replica(BrokerId(broker), **tp, &none);
         let exceeded: Vec<TopicPartition> = match event {

@@ -9,6 +9,7 @@ use crate::event::{
     observed::{AnyEvent, ObservedEvent},
 };
 use broker_event::{ReplicaEvent, TransactionEvent};
+use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::{
     image::Image,
@@ -20,7 +21,6 @@ use protocol::{
     transaction::TRANSACTION_STATE_TOPIC,
 };
 use scenario::{ClusterSpec, Scenario};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// One second.
 pub const SECOND: u64 = 1_000_000_000;
@@ -102,21 +102,21 @@ pub struct Health {
     /// The active controller, and since when it has been.
     pub active_controller: Option<(BrokerId, u64)>,
     /// The nodes that have acted as controllers.
-    voters: BTreeSet<BrokerId>,
+    voters: SortedSet<BrokerId>,
     /// When the metadata of each partition, or its leader's view of the ISR, last changed.
-    changed_at: BTreeMap<TopicPartition, u64>,
+    changed_at: SortedMap<TopicPartition, u64>,
     /// The leader's log end offset at each follower's last fetch, and when a fetch last reached the one before.
-    fetches: BTreeMap<(BrokerId, TopicPartition), (Offset, u64)>,
+    fetches: SortedMap<(BrokerId, TopicPartition), (Offset, u64)>,
     /// `replica.lag.time.max.ms`.
     replica_lag_max: u64,
     /// When each replica last changed its role, or loaded a coordinator.
-    role_changed_at: BTreeMap<(BrokerId, TopicPartition), u64>,
+    role_changed_at: SortedMap<(BrokerId, TopicPartition), u64>,
     /// The leader epoch in which each replica last loaded a coordinator.
-    loaded: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    loaded: SortedMap<(BrokerId, TopicPartition), LeaderEpoch>,
     /// The next offset of each image that a broker has published, with its time.
-    published: BTreeMap<BrokerId, Vec<(u64, MetadataOffset)>>,
+    published: SortedMap<BrokerId, Vec<(u64, MetadataOffset)>>,
     /// Each high watermark that a replica has set as a leader, with its time.
-    high_watermarks: BTreeMap<(BrokerId, TopicPartition), Vec<(u64, Offset)>>,
+    high_watermarks: SortedMap<(BrokerId, TopicPartition), Vec<(u64, Offset)>>,
 }
 
 /// Returns the last value of a history before the time `at`.

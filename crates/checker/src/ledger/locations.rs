@@ -6,8 +6,8 @@
 
 use crate::event::{ClusterEvent, DiskChange, observed::AnyEvent};
 use broker_event::{DirectoryAction, ReplicaEvent};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// An event that the observers of a run receive in place of a log's event, or before another event.
@@ -52,9 +52,9 @@ fn changed(broker: BrokerId, change: DiskChange) -> RoutedEvent {
 /// The locations of all logs, for brokers with several log directories.
 #[derive(Default)]
 pub struct LogLocations {
-    logs: BTreeMap<(BrokerId, TopicPartition), Locations>,
+    logs: SortedMap<(BrokerId, TopicPartition), Locations>,
     /// The brokers that are loading their logs.
-    loading: BTreeSet<BrokerId>,
+    loading: SortedSet<BrokerId>,
 }
 
 impl LogLocations {

@@ -7,7 +7,7 @@ use storage::event::{BatchKind, LogEvent};
 impl Ledger {
     /// Returns the CRC of the first batch that any replica appended at this offset in this leader epoch.
     pub fn first_written_crc(&self, tp: TopicPartition, leader_epoch: LeaderEpoch, base_offset: Offset) -> Option<u32> {
-        self.written_crcs.get(&tp)?.get((leader_epoch, base_offset)).copied()
+        self.written_crcs.get(&tp)?.get(&(leader_epoch, base_offset)).copied()
     }
 
     /// Applies a log event. Most are appends and syncs, which change only that log.
@@ -20,7 +20,7 @@ impl Ledger {
                 if let BatchKind::Control(Some(_)) = kind {
                     cleaned.markers.insert((*base_offset, crc), *kind);
                 }
-                self.written_crcs.entry(tp).or_default().or_insert_with((*leader_epoch, *base_offset), || crc);
+                self.written_crcs.entry(tp).or_default().entry((*leader_epoch, *base_offset)).or_insert(crc);
                 let node = self.nodes.entry(broker).or_default();
                 node.replicas.entry(tp).or_default().log_event(cleaned, event);
             }

@@ -7,12 +7,10 @@
 
 use super::{Batch, BatchContents, Exemption, Ledger, PartitionTransactions};
 use crate::event::RecordTag;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Sequence, TopicPartition};
 use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::ops::Range;
 use storage::event::BatchKind;
 use transactions::record::TransactionRecord;
 
@@ -20,7 +18,7 @@ use transactions::record::TransactionRecord;
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartitionLoss {
     /// The lost batches, by base offset and leader epoch.
-    batches: BTreeMap<(Offset, LeaderEpoch), Batch>,
+    batches: SortedMap<(Offset, LeaderEpoch), Batch>,
     /// When the latest of them was lost, in nanoseconds.
     at: u64,
     /// At how many different times batches were lost.
@@ -28,7 +26,7 @@ pub(super) struct PartitionLoss {
     /// Those that were given up without an operator's request or a config that permits it.
     unrequested: Vec<Batch>,
     /// The brokers that may still have lost batches, or follow a leader that has.
-    superseded: BTreeSet<BrokerId>,
+    superseded: SortedSet<BrokerId>,
     /// Whether the committed log continues after a lost batch.
     has_gap: bool,
     /// Whether a replica may have compacted records away because a lost batch had superseded or aborted them.

@@ -7,10 +7,10 @@ use crate::event::{
     observed::{AnyEvent, ObservedEvent},
 };
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::{image::Image, record::Record};
 use protocol::ids::{BrokerId, MetadataOffset, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// What the restores of the quorum have undone.
 #[derive(Clone, Debug, Default)]
@@ -18,11 +18,11 @@ pub(super) struct Rollback {
     /// The images that were newer than a backup.
     images: Vec<Image>,
     /// The names of the topics that were created, deleted or expanded after a backup.
-    topics: BTreeSet<String>,
+    topics: SortedSet<String>,
     /// The next offset of the last backup.
     offset: Option<MetadataOffset>,
     /// Since when each broker has published only images that came after the last restore.
-    known_since: BTreeMap<BrokerId, u64>,
+    known_since: SortedMap<BrokerId, u64>,
 }
 
 impl Ledger {
@@ -76,7 +76,7 @@ impl Ledger {
         }
     }
 
-    fn voters_committed(&mut self, index: u64, voters: BTreeSet<BrokerId>) {
+    fn voters_committed(&mut self, index: u64, voters: SortedSet<BrokerId>) {
         if let Some((known, before)) = &self.committed_voters {
             if index <= *known {
                 return;

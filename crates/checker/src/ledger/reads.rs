@@ -2,8 +2,8 @@
 
 use super::Ledger;
 use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition, PartitionName};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::Offset;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The offsets of one partition that the members of a group have read.
 #[derive(Clone, Debug, Default)]
@@ -11,7 +11,7 @@ struct ReadProgress {
     /// The end of the contiguous prefix that has been read.
     below: Offset,
     /// The offsets that have been read beyond that prefix.
-    ahead: BTreeSet<Offset>,
+    ahead: SortedSet<Offset>,
 }
 
 impl ReadProgress {
@@ -41,12 +41,12 @@ impl ReadProgress {
 /// The read progress of all groups.
 #[derive(Clone, Debug, Default)]
 pub struct GroupReads {
-    groups: BTreeMap<u32, String>,
-    read: BTreeMap<String, BTreeMap<NamedPartition, ReadProgress>>,
+    groups: SortedMap<u32, String>,
+    read: SortedMap<String, SortedMap<NamedPartition, ReadProgress>>,
     /// The groups that may skip records: they commit before they process, or reset their positions to the end.
-    skipping: BTreeSet<String>,
+    skipping: SortedSet<String>,
     /// The groups that would skip records if a loss made their position invalid.
-    pub(super) resetting_to_end: BTreeSet<String>,
+    pub(super) resetting_to_end: SortedSet<String>,
 }
 
 impl GroupReads {
@@ -121,9 +121,9 @@ impl Ledger {
     /// Like [`Self::group_read_offset`], but by topic name: returns the highest offset over all topics that have had
     /// this name. A member that has not yet seen the deletion of a topic commits its position in the deleted topic.
     pub fn group_max_read_offset(&mut self, group: &str, name: &PartitionName) -> Option<Offset> {
-        let read = self.reads.read.get(group).into_iter().flat_map(BTreeMap::keys);
+        let read = self.reads.read.get(group).into_iter().flat_map(SortedMap::keys);
         let known = read.filter(|tp| tp.topic == name.topic && tp.partition == name.partition).cloned();
-        let all: BTreeSet<NamedPartition> = known.chain(self.current_partition(&name.topic, name.partition)).collect();
+        let all: SortedSet<NamedPartition> = known.chain(self.current_partition(&name.topic, name.partition)).collect();
         if all.iter().any(|tp| self.may_skip(group, tp)) {
             return None;
         }

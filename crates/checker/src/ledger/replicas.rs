@@ -2,9 +2,9 @@
 
 use super::{Ledger, Replica};
 use broker_event::ReplicaEvent;
+use collections::SortedSet;
 use metadata::image::PartitionImage;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::BTreeSet;
 
 /// A broker epoch that matches no registration.
 const NO_BROKER_EPOCH: BrokerEpoch = BrokerEpoch(-1);
@@ -137,7 +137,7 @@ impl Ledger {
 }
 
 impl Replica {
-    fn advance(&mut self, high_watermark: Offset, isr: &BTreeSet<BrokerId>, maximal_isr: &BTreeSet<BrokerId>) {
+    fn advance(&mut self, high_watermark: Offset, isr: &SortedSet<BrokerId>, maximal_isr: &SortedSet<BrokerId>) {
         self.high_watermark = high_watermark;
         // The high watermark changes far more often than these sets.
         if self.isr != *isr {

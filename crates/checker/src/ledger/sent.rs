@@ -1,12 +1,9 @@
 //! Pure. The client history of every produced record: whether it was acknowledged, rejected or read, and at which
 //! offset.
 
-use crate::{
-    event::{ClientEvent, NamedPartition, RecordTag},
-    ledger::sorted_map::SortedMap,
-};
+use crate::event::{ClientEvent, NamedPartition, RecordTag};
+use collections::SortedMap;
 use protocol::ids::Offset;
-use std::collections::BTreeMap;
 
 /// The history of one record, from just before its producer sent it.
 #[derive(Clone, Debug)]
@@ -41,20 +38,19 @@ impl SentRecord {
 /// The histories of all produced records, by writer and operation number.
 #[derive(Clone, Debug, Default)]
 pub struct SentRecords {
-    writers: BTreeMap<u32, SortedMap<u64, SentRecord>>,
+    writers: SortedMap<u32, SortedMap<u64, SentRecord>>,
 }
 
 impl SentRecords {
     /// Returns the history of the record with this tag.
     pub fn get(&self, tag: RecordTag) -> Option<&SentRecord> {
-        self.writers.get(&tag.writer)?.get(tag.operation)
+        self.writers.get(&tag.writer)?.get(&tag.operation)
     }
 
     /// Returns all records in tag order.
     pub fn all(&self) -> impl Iterator<Item = (RecordTag, &SentRecord)> {
-        let of_writer = |(writer, records): (&u32, _)| (*writer, records);
-        self.writers.iter().map(of_writer).flat_map(|(writer, records): (u32, &SortedMap<u64, SentRecord>)| {
-            records.iter().map(move |(operation, sent)| (RecordTag { writer, operation }, sent))
+        self.writers.iter().flat_map(|(&writer, records)| {
+            records.iter().map(move |(&operation, sent)| (RecordTag { writer, operation }, sent))
         })
     }
 
@@ -80,7 +76,7 @@ impl SentRecords {
             ClientEvent::SendRejected { to, tag, .. } => self.entry(*tag, to).rejected = true,
             ClientEvent::Polled { from, offset, tag, reader } => {
                 let writer = self.writers.get_mut(&tag.writer);
-                let Some(sent) = writer.and_then(|records| records.get_mut(tag.operation)) else { return };
+                let Some(sent) = writer.and_then(|records| records.get_mut(&tag.operation)) else { return };
                 if !sent.acked && sent.to.has_same_name(from) {
                     sent.set_offset(from, *offset);
                 }
@@ -92,7 +88,7 @@ impl SentRecords {
     }
 
     fn entry(&mut self, tag: RecordTag, to: &NamedPartition) -> &mut SentRecord {
-        self.writers.entry(tag.writer).or_default().or_insert_with(tag.operation, || SentRecord {
+        self.writers.entry(tag.writer).or_default().entry(tag.operation).or_insert_with(|| SentRecord {
             to: to.clone(),
             sent_at: 0,
             offset: None,

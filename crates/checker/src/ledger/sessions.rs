@@ -4,6 +4,7 @@
 use super::{Ledger, NEVER};
 use crate::event::{Entry, Exchange};
 use client::connection::RequestStage;
+use collections::SortedMap;
 use groups::record::TopicPartitions;
 use metadata::image::Image;
 use protocol::coordinator::partition_for;
@@ -14,7 +15,6 @@ use protocol::{
     transaction::TRANSACTION_STATE_TOPIC,
     tree::Struct,
 };
-use std::collections::BTreeMap;
 
 /// The APIs that name a member of a group, and may extend its session.
 const MEMBER_APIS: [ApiKey; 7] = [
@@ -72,7 +72,7 @@ pub struct MemberSession {
 #[derive(Clone, Debug, Default)]
 pub struct GroupSessions {
     /// Every member that the group has had, by member id.
-    pub members: BTreeMap<String, MemberSession>,
+    pub members: SortedMap<String, MemberSession>,
     /// When a member last asked to join or to leave.
     pub changed_at: u64,
     /// When a member last got the response to a JoinGroup or SyncGroup.
@@ -89,11 +89,11 @@ pub struct GroupSessions {
 #[derive(Clone, Debug, Default)]
 pub struct ClientSessions {
     /// The requests that clients have sent, by API.
-    pub requests: BTreeMap<ApiKey, MessageCount>,
+    pub requests: SortedMap<ApiKey, MessageCount>,
     /// The responses that clients have received, by API.
-    pub responses: BTreeMap<ApiKey, MessageCount>,
+    pub responses: SortedMap<ApiKey, MessageCount>,
     /// The groups that have had a member, by group id.
-    pub groups: BTreeMap<String, GroupSessions>,
+    pub groups: SortedMap<String, GroupSessions>,
 }
 
 impl ClientSessions {

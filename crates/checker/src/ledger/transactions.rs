@@ -5,11 +5,11 @@
 //! every replica.
 
 use super::{Batch, Ledger};
+use collections::SortedMap;
 use protocol::{
     ids::{Offset, ProducerId, TopicPartition},
     transaction::{ProducerIdAndEpoch, TransactionResult},
 };
-use std::collections::BTreeMap;
 use storage::event::BatchKind;
 
 /// What a `read_committed` consumer does with the record at an offset.
@@ -57,8 +57,8 @@ pub struct PartitionTransactions {
     /// All transactions, in the order of their first offsets. The other fields hold indexes into it.
     all: Vec<PartitionTransaction>,
     /// The transaction of each data batch, and of each marker that ended one, by base offset.
-    of_batch: BTreeMap<Offset, usize>,
-    open: BTreeMap<ProducerId, usize>,
+    of_batch: SortedMap<Offset, usize>,
+    open: SortedMap<ProducerId, usize>,
     /// The transactions that have ended, in the order of their markers.
     ended: Vec<usize>,
 }

@@ -9,6 +9,7 @@ use crate::{
 };
 use clap::Subcommand;
 use client::admin::{Admin, ConfigResource};
+use collections::SortedSet;
 use metadata::{config::Properties, image::AclImage};
 use protocol::{
     acl::{AclBinding, AclFilter, AclOperation, AclPermission, CLUSTER_NAME, PatternType, ResourceType, WILDCARD},
@@ -17,7 +18,7 @@ use protocol::{
 use requests::authorizer::{Authorizer, Principal, Requester, Resource, Verdict, remedy};
 use runtime::{task::block_on_real, time};
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, net::IpAddr, process::ExitCode, time::Duration};
+use std::{net::IpAddr, process::ExitCode, time::Duration};
 
 /// How long `add` and `remove` wait for all brokers to apply the change.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -225,7 +226,11 @@ fn row(acl: &AclBinding) -> Vec<String> {
 
 /// Waits until the ACLs of `resource` show the change on every broker, so that the next command can rely on it. The
 /// change is committed, so a failure here is only a warning.
-async fn wait_for_brokers(admin: &Admin, resource: &NamedResource, is_applied: impl Fn(&BTreeSet<AclBinding>) -> bool) {
+async fn wait_for_brokers(
+    admin: &Admin,
+    resource: &NamedResource,
+    is_applied: impl Fn(&SortedSet<AclBinding>) -> bool,
+) {
     let wait = async {
         for broker in admin.describe_cluster().await?.brokers {
             while !is_applied(&admin.describe_acls(&resource.filter(), Some(broker.broker_id)).await?) {

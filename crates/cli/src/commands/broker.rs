@@ -18,10 +18,11 @@ use administration::{
 };
 use clap::Subcommand;
 use client::{BrokerId, ErrorCode};
+use collections::SortedSet;
 use report::PlacementReport;
 use runtime::task::{self, block_on_real};
 use serde_json::json;
-use std::{collections::BTreeSet, num::NonZeroUsize, process::ExitCode};
+use std::{num::NonZeroUsize, process::ExitCode};
 
 /// The exit code after a signal: 128 plus the number of `SIGINT`.
 const INTERRUPTED: u8 = 130;
@@ -105,7 +106,7 @@ fn placement_session(session: &Session) -> PlacementSession {
 
 impl Command {
     async fn run(self, session: &Session, survey: &PlacementSurvey, format: OutputFormat) -> Result<(), CliError> {
-        let known = |ids: Vec<i32>| -> Result<BTreeSet<BrokerId>, CliError> {
+        let known = |ids: Vec<i32>| -> Result<SortedSet<BrokerId>, CliError> {
             ids.into_iter().map(BrokerId).map(|id| Ok(survey.require_broker(id).map(|()| id)?)).collect()
         };
         let (goal, options) = match self {
@@ -113,7 +114,7 @@ impl Command {
                 let scope = if rebalance { PlanScope::All } else { PlanScope::Drained };
                 (PlacementGoal { drained: known(brokers)?, scope }, options)
             }
-            Self::Rebalance(options) => (PlacementGoal { drained: BTreeSet::new(), scope: PlanScope::All }, options),
+            Self::Rebalance(options) => (PlacementGoal { drained: SortedSet::new(), scope: PlanScope::All }, options),
             Self::Cancel => return session.watch(Dependency::Controller, cancel(session, survey, format)).await,
             Self::Unregister { brokers } => {
                 let brokers = brokers.into_iter().map(BrokerId).collect();
@@ -217,7 +218,7 @@ async fn cancel(session: &Session, survey: &PlacementSurvey, format: OutputForma
 async fn unregister(
     session: &Session,
     survey: &PlacementSurvey,
-    brokers: BTreeSet<BrokerId>,
+    brokers: SortedSet<BrokerId>,
     format: OutputFormat,
 ) -> Result<(), CliError> {
     for id in brokers.iter().copied() {

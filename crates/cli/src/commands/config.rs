@@ -7,6 +7,7 @@ use crate::output::{self, CliError, OutputFormat};
 use crate::session::{Dependency, Session};
 use clap::Subcommand;
 use client::admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource};
+use collections::{SortedMap, SortedSet};
 use metadata::config::{
     Properties, PropertyOrigin,
     keys::{self, ConfigKey, ConfigScope},
@@ -14,11 +15,7 @@ use metadata::config::{
 use protocol::ids::BrokerId;
 use runtime::task::block_on_real;
 use serde_json::{Value, json};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    process::ExitCode,
-};
+use std::{path::PathBuf, process::ExitCode};
 
 /// Show and change topic and broker configuration, and inspect a node's properties
 #[derive(clap::Args)]
@@ -144,7 +141,7 @@ impl ConfigArgs {
                     true => {
                         with_session(bootstrap, Dependency::Brokers, async |it| dynamic_configs(it, &properties).await)?
                     }
-                    false => BTreeMap::new(),
+                    false => SortedMap::new(),
                 };
                 warn_about_unused(&properties);
                 let rows =
@@ -220,7 +217,7 @@ fn source_name(code: i8) -> &'static str {
     }
 }
 
-async fn entries(session: &Session, resource: ConfigResource) -> Result<BTreeMap<String, ConfigEntry>, CliError> {
+async fn entries(session: &Session, resource: ConfigResource) -> Result<SortedMap<String, ConfigEntry>, CliError> {
     require(session, &resource).await?;
     let target = name(&resource);
     let mut described = session.admin.describe_configs(&[resource]).await?;
@@ -263,7 +260,7 @@ async fn alter(
     require(session, &resource).await?;
     let target = name(&resource);
     let object = json!({ "resource": target, "keys": changes.keys().collect::<Vec<_>>() });
-    let outcomes = session.admin.incremental_alter_configs(&BTreeMap::from([(resource, changes)]), false).await?;
+    let outcomes = session.admin.incremental_alter_configs(&SortedMap::from([(resource, changes)]), false).await?;
     for outcome in outcomes.into_values() {
         outcome.map_err(|error| CliError::new(format!("{target}: {error}")))?;
     }
@@ -274,7 +271,7 @@ async fn alter(
 const HIDDEN: &str = "[hidden]";
 
 /// Returns the dynamic configs of the running node, both per-broker and cluster-wide.
-async fn dynamic_configs(session: &Session, properties: &Properties) -> Result<BTreeMap<String, String>, CliError> {
+async fn dynamic_configs(session: &Session, properties: &Properties) -> Result<SortedMap<String, String>, CliError> {
     let node_id = properties
         .node_id()
         .ok_or_else(|| CliError::new("node.id is not set: add it to the properties, for example node.id=1"))?;
@@ -286,16 +283,16 @@ async fn dynamic_configs(session: &Session, properties: &Properties) -> Result<B
 }
 
 /// Returns a row for each key that is set, and with `effective` also for every other broker key that is not internal.
-fn rows(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, effective: bool) -> Vec<Vec<String>> {
+fn rows(properties: &Properties, dynamic_configs: &SortedMap<String, String>, effective: bool) -> Vec<Vec<String>> {
     let configured = properties.iter().map(|(name, _)| name).chain(dynamic_configs.keys().map(String::as_str));
-    let mut names: BTreeSet<&str> = configured.collect();
+    let mut names: SortedSet<&str> = configured.collect();
     if effective {
         names.extend(keys::all(ConfigScope::Broker).filter(|key| !key.internal).map(|key| key.name));
     }
     names.into_iter().map(|name| row(properties, dynamic_configs, name)).collect()
 }
 
-fn row(properties: &Properties, dynamic_configs: &BTreeMap<String, String>, name: &str) -> Vec<String> {
+fn row(properties: &Properties, dynamic_configs: &SortedMap<String, String>, name: &str) -> Vec<String> {
     let key = keys::find(ConfigScope::Broker, name).or_else(|| keys::find_for_listener(name));
     // As in Kafka, an unknown key counts as sensitive: it may be a misspelt password, or belong to a plug-in.
     let show = |value: &str| if key.is_none_or(ConfigKey::is_sensitive) { HIDDEN } else { value }.to_owned();
@@ -325,5 +322,5 @@ fn default_origin(key: Option<&ConfigKey>) -> String {
 
 /// Returns a row for each key that is set but has no effect.
 fn ignored_rows(properties: &Properties) -> Vec<Vec<String>> {
-    properties.without_effect().into_iter().map(|key| row(properties, &BTreeMap::new(), key.name)).collect()
+    properties.without_effect().into_iter().map(|key| row(properties, &SortedMap::new(), key.name)).collect()
 }

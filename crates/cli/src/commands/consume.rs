@@ -16,13 +16,13 @@ use client::{
         GroupProtocol, IsolationLevel, OffsetResetStrategy, PositionError, RebalanceListener, group::ListenerFuture,
     },
 };
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{Offset, PartitionIndex, WallMillis};
 use runtime::{
     task::{self, block_on_real},
     time,
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
     io::{BufWriter, IsTerminal, Write},
     process::ExitCode,
     sync::{
@@ -39,7 +39,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const JOINING_CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// An offset for each partition.
-type Offsets = BTreeMap<PartitionName, Offset>;
+type Offsets = SortedMap<PartitionName, Offset>;
 
 /// Consume a topic and print its records
 #[derive(clap::Args)]
@@ -145,11 +145,11 @@ struct Membership {
 }
 
 impl RebalanceListener for Membership {
-    fn on_partitions_assigned<'a>(&'a self, _: &'a Consumer, _: &'a BTreeSet<PartitionName>) -> ListenerFuture<'a> {
+    fn on_partitions_assigned<'a>(&'a self, _: &'a Consumer, _: &'a SortedSet<PartitionName>) -> ListenerFuture<'a> {
         Box::pin(async { self.is_assigned.store(true, Ordering::Relaxed) })
     }
 
-    fn on_partitions_revoked<'a>(&'a self, _: &'a Consumer, _: &'a BTreeSet<PartitionName>) -> ListenerFuture<'a> {
+    fn on_partitions_revoked<'a>(&'a self, _: &'a Consumer, _: &'a SortedSet<PartitionName>) -> ListenerFuture<'a> {
         Box::pin(async { self.is_assigned.store(false, Ordering::Relaxed) })
     }
 }
@@ -289,7 +289,7 @@ impl ConsumeArgs {
             let mut is_served = Condition::new(&fetching);
             // The leaders have just listed their offsets.
             is_served.set(true);
-            let mut started = BTreeSet::new();
+            let mut started = SortedSet::new();
             while remaining > 0 && !(self.exit && ends.is_empty()) {
                 let mut records = Box::pin(poll_and_reset(&consumer, session.timeout)).await?;
                 is_served.set(!records.is_empty() || can_fetch(session, &consumer));

@@ -14,10 +14,11 @@ use client::{
     PartitionName,
     admin::{GroupState, GroupType},
 };
+use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use runtime::task::block_on_real;
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, process::ExitCode};
+use std::process::ExitCode;
 
 /// List, describe and delete consumer groups, and reset their offsets
 #[derive(clap::Args)]
@@ -175,11 +176,11 @@ async fn delete_offsets(
     topics: &[TopicScope],
     format: OutputFormat,
 ) -> Result<(), CliError> {
-    let committed = match groups.admin.list_group_offsets(&BTreeSet::from([group.to_owned()])).await.remove(group) {
+    let committed = match groups.admin.list_group_offsets(&SortedSet::from([group.to_owned()])).await.remove(group) {
         Some(Err(error)) => return Err(group_failure(groups, group, &error).await),
         committed => committed.and_then(Result::ok).unwrap_or_default(),
     };
-    let mut partitions: BTreeSet<PartitionName> = BTreeSet::new();
+    let mut partitions: SortedSet<PartitionName> = SortedSet::new();
     for topic in topics {
         let selected = topic.select(committed.keys());
         let unknown = selected.iter().find(|partition| !committed.contains_key(partition));

@@ -3,9 +3,9 @@
 use crate::output::{OutputFormat, counted};
 use administration::health::is_under_replicated;
 use client::{BrokerId, admin::TopicDescription};
+use collections::SortedMap;
 use serde::Serialize;
 use serde_json::Value;
-use std::collections::BTreeMap;
 
 /// The headings of [`rows`].
 pub const HEADINGS: [&str; 6] = ["TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR"];
@@ -44,7 +44,7 @@ pub struct InternalTopics {
 
 impl InternalTopics {
     /// Summarizes those of `topics` that are internal.
-    pub fn of(topics: &BTreeMap<String, TopicDescription>) -> Self {
+    pub fn of(topics: &SortedMap<String, TopicDescription>) -> Self {
         let internal = || topics.iter().filter(|(_, topic)| topic.is_internal);
         let partitions = || internal().flat_map(|(_, topic)| &topic.partitions);
         Self {

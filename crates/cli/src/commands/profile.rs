@@ -5,9 +5,10 @@
 
 use crate::output::{self, CliError, OutputFormat};
 use clap::Subcommand;
+use collections::SortedMap;
 use runtime::{disk::Disk, task::block_on_real};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode};
 
 const FILE: &str = "config.toml";
 
@@ -70,7 +71,7 @@ struct Profiles {
     #[serde(skip_serializing_if = "Option::is_none")]
     current: Option<String>,
     #[serde(default)]
-    profile: BTreeMap<String, ProfileEntry>,
+    profile: SortedMap<String, ProfileEntry>,
 }
 
 /// Returns the current profile, if there is one.

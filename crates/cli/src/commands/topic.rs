@@ -15,10 +15,11 @@ use client::{
     ErrorCode, PartitionName,
     admin::{Admin, AdminResults, ElectionType, NewTopic},
 };
+use collections::SortedMap;
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::task::block_on_real;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, process::ExitCode};
+use std::process::ExitCode;
 
 /// Create, list, describe, alter and delete topics, and elect their leaders
 #[derive(clap::Args)]
@@ -129,7 +130,7 @@ impl Command {
         let admin = &session.admin;
         match self {
             Self::Create { name, partitions, replicas, configs } => {
-                let configs: BTreeMap<String, String> = configs.into_iter().collect();
+                let configs: SortedMap<String, String> = configs.into_iter().collect();
                 let topic = NewTopic { configs, ..NewTopic::new(&name, partitions, replicas) };
                 report(session, format, admin.create_topics(&[topic], false).await?, |name, created| {
                     let (partitions, replicas) = (created.partitions, created.replication_factor);
@@ -146,7 +147,7 @@ impl Command {
             Self::Describe { names } => describe(session, &names, format).await,
             Self::Alter { name, partitions } => {
                 session.require_topic(&name, None).await?;
-                let outcomes = admin.create_partitions(&BTreeMap::from([(name, partitions)]), false).await?;
+                let outcomes = admin.create_partitions(&SortedMap::from([(name, partitions)]), false).await?;
                 report(session, format, outcomes, |name, ()| {
                     let object = json!({ "topic": name, "partitions": partitions });
                     (format!("topic {name} now has {partitions} partitions"), object)
@@ -161,7 +162,7 @@ impl Command {
             Self::DeleteRecords { name, partition, before_offset } => {
                 session.require_topic(&name, Some(PartitionIndex(partition))).await?;
                 let before = (before_offset != -1).then_some(Offset(before_offset));
-                let offsets = BTreeMap::from([(PartitionName::new(&name, PartitionIndex(partition)), before)]);
+                let offsets = SortedMap::from([(PartitionName::new(&name, PartitionIndex(partition)), before)]);
                 let outcomes = admin.delete_records(&offsets).await?.into_iter().map(|(tp, outcome)| {
                     let log_start = outcome.map_err(|error| CliError::new(format!("partition {tp}: {error}")))?;
                     let object = json!({ "topic": name, "partition": partition, "log_start_offset": log_start.0 });
@@ -242,7 +243,7 @@ async fn describe(session: &Session, names: &[String], format: OutputFormat) -> 
         [] => session.admin.list_topics().await?.into_iter().map(|topic| topic.name).collect(),
         names => names.to_vec(),
     };
-    let mut topics = BTreeMap::new();
+    let mut topics = SortedMap::new();
     for (name, outcome) in session.admin.describe_topics(&names).await? {
         let topic = outcome.map_err(|error| CliError::new(format!("topic {name}: {error}")))?;
         topics.insert(name, topic);

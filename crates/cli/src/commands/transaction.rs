@@ -14,6 +14,7 @@ use client::{
     ClientError, PartitionName,
     admin::{Admin, TransactionDescription, TransactionFilter},
 };
+use collections::SortedSet;
 use metadata::config::duration;
 use protocol::{
     error_code::ErrorCode,
@@ -21,7 +22,7 @@ use protocol::{
 };
 use runtime::{task::block_on_real, time};
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, process::ExitCode, time::Duration};
+use std::{process::ExitCode, time::Duration};
 use transactions::metadata::TransactionState;
 
 /// List, describe and abort transactions, and find hanging ones
@@ -267,7 +268,7 @@ impl AbortArgs {
 }
 
 async fn abort_at_coordinator(admin: &Admin, id: String) -> Result<ChangeReport, CliError> {
-    let ids = BTreeSet::from([id.clone()]);
+    let ids = SortedSet::from([id.clone()]);
     for (id, outcome) in admin.describe_transactions(&ids).await {
         let state = match outcome {
             Ok(described) => described.state,

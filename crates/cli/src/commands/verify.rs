@@ -17,6 +17,7 @@ use client::{
     consumer::{Consumer, ConsumerOptions},
     producer::{ProduceErrorKind, Producer, ProducerOptions, ProducerRecord},
 };
+use collections::{SortedMap, SortedSet};
 use fault_injection::{FaultInjector, NodeFault};
 use metadata::config::duration;
 use protocol::ids::{Offset, PartitionIndex};
@@ -26,14 +27,7 @@ use runtime::{
     time::{self, Instant},
 };
 use serde::Serialize;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io::IsTerminal,
-    path::PathBuf,
-    process::ExitCode,
-    sync::Arc,
-    time::Duration,
-};
+use std::{io::IsTerminal, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 use supervisor::LocalCluster;
 
 /// The maximum number of records in flight.
@@ -131,7 +125,7 @@ struct Target {
 /// The produce results, by record number.
 #[derive(Default)]
 struct Ledger {
-    acknowledged: BTreeMap<u64, Option<Offset>>,
+    acknowledged: SortedMap<u64, Option<Offset>>,
     rejected: u64,
     rejected_numbers: Vec<u64>,
     unknown: u64,
@@ -347,8 +341,8 @@ impl VerifyArgs {
         for partition in &partitions {
             consumer.seek_to_beginning(partition);
         }
-        let mut found: BTreeMap<u64, Offset> = BTreeMap::new();
-        let mut last: BTreeMap<PartitionName, u64> = BTreeMap::new();
+        let mut found: SortedMap<u64, Offset> = SortedMap::new();
+        let mut last: SortedMap<PartitionName, u64> = SortedMap::new();
         let mut report = VerifyReport { sent, ..VerifyReport::default() };
         while !ends.is_empty() {
             for record in consumer.poll(Duration::from_millis(500)).await? {
@@ -398,7 +392,7 @@ impl Target {
         }
         if let [_input, _output] = &self.topics[..] {
             // After an interruption the group still has members. Without offsets, it expires after they do.
-            self.session.admin.delete_groups(&BTreeSet::from([self.group.clone()])).await;
+            self.session.admin.delete_groups(&SortedSet::from([self.group.clone()])).await;
         }
         Ok(())
     }

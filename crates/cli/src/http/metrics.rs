@@ -3,6 +3,7 @@
 use super::NodeHealth;
 use crate::processes;
 use bytes::Bytes;
+use collections::SortedMap;
 use requests::{
     exposition::{self, MetricWriter, NO_LABELS},
     metrics::ServerMetrics,
@@ -15,7 +16,6 @@ use runtime::{
 use rustix::process::{Resource, getpid, getrlimit};
 use security::ListenerSecurity;
 use std::{
-    collections::BTreeMap,
     fmt, io,
     sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
@@ -118,7 +118,7 @@ pub(super) fn write(out: &mut MetricWriter<'_>, node: &NodeHealth, all_partition
     ServerMetrics::write(out, &servers)?;
     write_listeners(out, &listeners)?;
     // The broker and the controller of a node may share a disk.
-    let syncs: BTreeMap<_, _> =
+    let syncs: SortedMap<_, _> =
         disks.iter().filter_map(|disk| Some(([("logDirectory", disk.root())], disk.sync_latency()?))).collect();
     out.histograms("gregor_disk_fsync_duration_seconds", "Duration of the fsync calls in a log directory", syncs)?;
     write_process(out)

@@ -12,15 +12,12 @@ use crate::{
     output::CliError,
 };
 use client::{ClientError, admin::Admin};
+use collections::{SortedMap, SortedSet};
 use protocol::acl::{
     AclBinding, AclFilter, AclOperation, AclPermission, CLUSTER_NAME, PatternType, ResourceType, WILDCARD,
 };
 use runtime::task::block_on_real;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    process::ExitCode,
-};
+use std::{fmt, process::ExitCode};
 
 const USE_BROKERS: &str = "use --bootstrap-server HOST:PORT: brokers forward requests to the controller";
 
@@ -109,7 +106,7 @@ struct Entry {
     permission: AclPermission,
 }
 
-type Entries = BTreeMap<Pattern, BTreeSet<Entry>>;
+type Entries = SortedMap<Pattern, SortedSet<Entry>>;
 
 impl Pattern {
     /// Returns the filter for one ACL of this pattern, or for all of them.
@@ -188,7 +185,7 @@ fn command_error(error: ClientError) -> CliError {
     CliError::new(format!("Error while executing ACL command: {}", broker_message(&error)))
 }
 
-fn patterns(options: &ToolOptions) -> Result<BTreeSet<Pattern>, CliError> {
+fn patterns(options: &ToolOptions) -> Result<SortedSet<Pattern>, CliError> {
     let literal = PatternChoice::Specific(PatternType::Literal);
     let choice = match options.get("--resource-pattern-type").unwrap_or("literal").to_lowercase().as_str() {
         "literal" => literal,
@@ -200,7 +197,7 @@ fn patterns(options: &ToolOptions) -> Result<BTreeSet<Pattern>, CliError> {
             return Err(CliError::new(format!("Unknown resource-pattern-type: {other}: {advice}")));
         }
     };
-    let mut patterns = BTreeSet::new();
+    let mut patterns = SortedSet::new();
     for &(option, resource_type) in RESOURCE_OPTIONS {
         patterns.extend(options.all(option).map(|name| Pattern {
             resource_type,
@@ -215,7 +212,7 @@ fn patterns(options: &ToolOptions) -> Result<BTreeSet<Pattern>, CliError> {
     Ok(patterns)
 }
 
-fn principals<'a>(options: &'a ToolOptions, option: &'a str) -> Result<BTreeSet<&'a str>, CliError> {
+fn principals<'a>(options: &'a ToolOptions, option: &'a str) -> Result<SortedSet<&'a str>, CliError> {
     let invalid = |text| format!("expected a string in format principalType:principalName but got {text}");
     let check = |text: &'a str| if text.contains(':') { Ok(text.trim()) } else { Err(CliError::new(invalid(text))) };
     options.all(option).map(check).collect()
@@ -328,7 +325,7 @@ fn confirm(prompt: &str) -> Result<bool, CliError> {
     Ok(line.trim().eq_ignore_ascii_case("y"))
 }
 
-async fn list(admin: &Admin, patterns: &BTreeSet<Pattern>, principals: &BTreeSet<&str>) -> Result<(), CliError> {
+async fn list(admin: &Admin, patterns: &SortedSet<Pattern>, principals: &SortedSet<&str>) -> Result<(), CliError> {
     let mut found = Entries::new();
     let filters = patterns.iter().map(|pattern| pattern.filter(None));
     for filter in filters.chain(patterns.is_empty().then(AclFilter::default)) {
@@ -363,7 +360,7 @@ mod tests {
     fn parse(line: &str) -> Result<Vec<String>, String> {
         let options = ToolOptions::parse(OPTIONS, line.split(' ').map(String::from)).expect("valid");
         let entries = check_options(&options, "--add").and_then(|()| entries(&options)).map_err(|it| it.message)?;
-        let line = |(pattern, entries): (Pattern, BTreeSet<Entry>)| {
+        let line = |(pattern, entries): (Pattern, SortedSet<Entry>)| {
             entries.iter().fold(pattern.name, |line, entry| format!("{line} {}@{}", entry.operation, entry.host))
         };
         Ok(entries.into_iter().map(line).collect())

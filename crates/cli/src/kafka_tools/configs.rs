@@ -13,12 +13,10 @@ use client::{
     ClientError,
     admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource, QuotaMatch},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::{error_code::ErrorCode, ids::BrokerId};
 use runtime::task::block_on_real;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    process::ExitCode,
-};
+use std::process::ExitCode;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-configs",
@@ -244,7 +242,7 @@ fn changes(options: &ToolOptions) -> Result<AlterConfigOps, CliError> {
 }
 
 /// Parses `k1=v1,k2=[v1,v2]` (`ConfigCommand.parseConfigsToBeAdded`).
-fn parse_added_configs(text: &str) -> Result<BTreeMap<String, String>, CliError> {
+fn parse_added_configs(text: &str) -> Result<SortedMap<String, String>, CliError> {
     let mut parts = vec![String::new()];
     let mut depth = 0usize;
     for symbol in text.chars() {
@@ -282,7 +280,7 @@ async fn alter(admin: &Admin, entity: Entity, changes: AlterConfigOps) -> Result
             entity.display_name()
         )));
     };
-    let results = admin.incremental_alter_configs(&BTreeMap::from([(resource, changes)]), false).await;
+    let results = admin.incremental_alter_configs(&SortedMap::from([(resource, changes)]), false).await;
     for result in results.map_err(command_error)?.into_values() {
         result.map_err(command_error)?;
     }
@@ -319,9 +317,9 @@ async fn describe(admin: &Admin, entity: Entity, all: bool) -> Result<(), CliErr
 }
 
 /// Returns the ids of all groups that exist or have dynamic configs.
-async fn group_ids(admin: &Admin) -> Result<BTreeSet<String>, CliError> {
-    let listed = admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await.map_err(command_error)?;
-    let mut ids: BTreeSet<String> = listed.into_iter().map(|group| group.group_id).collect();
+async fn group_ids(admin: &Admin) -> Result<SortedSet<String>, CliError> {
+    let listed = admin.list_groups(&SortedSet::new(), &SortedSet::new()).await.map_err(command_error)?;
+    let mut ids: SortedSet<String> = listed.into_iter().map(|group| group.group_id).collect();
     for resource in admin.list_config_resources().await.map_err(command_error)? {
         if let ConfigResource::Group(id) = resource {
             ids.insert(id);
@@ -330,8 +328,8 @@ async fn group_ids(admin: &Admin) -> Result<BTreeSet<String>, CliError> {
     Ok(ids)
 }
 
-async fn subscription_names(admin: &Admin) -> Result<BTreeSet<String>, CliError> {
-    let mut names = BTreeSet::new();
+async fn subscription_names(admin: &Admin) -> Result<SortedSet<String>, CliError> {
+    let mut names = SortedSet::new();
     for resource in admin.list_config_resources().await.map_err(command_error)? {
         if let ConfigResource::ClientMetrics(name) = resource {
             names.insert(name);

@@ -16,13 +16,11 @@ use client::{
     ClientError, PartitionName,
     admin::{GroupState, GroupType},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use regex::Regex;
 use runtime::task::block_on_real;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    process::ExitCode,
-};
+use std::process::ExitCode;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-consumer-groups",
@@ -214,7 +212,7 @@ fn column_width<'a>(cells: impl IntoIterator<Item = &'a str>, min: usize) -> usi
 }
 
 /// Returns the ids of the groups that `--group` or `--all-groups` selects.
-async fn selected_groups(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<BTreeSet<String>, CliError> {
+async fn selected_groups(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<SortedSet<String>, CliError> {
     if !options.has("--all-groups") {
         return Ok(options.all("--group").map(String::from).collect());
     }
@@ -227,8 +225,8 @@ fn parse_list<T: Ord>(
     option: &str,
     parse: impl Fn(&str) -> Option<T>,
     valid: &str,
-) -> Result<BTreeSet<T>, CliError> {
-    let Some(list) = options.get(option).filter(|list| !list.is_empty()) else { return Ok(BTreeSet::new()) };
+) -> Result<SortedSet<T>, CliError> {
+    let Some(list) = options.get(option).filter(|list| !list.is_empty()) else { return Ok(SortedSet::new()) };
     let noun = option.trim_start_matches('-');
     let invalid = || CliError::new(format!("Invalid {noun} list '{list}'. Valid {noun}s are: {valid}"));
     list.split(',').map(|name| parse(name.trim()).ok_or_else(invalid)).collect()
@@ -294,7 +292,7 @@ async fn delete_offsets(groups: &ConsumerGroupService, options: &ToolOptions) ->
     let topics = topics(options)?;
     let whole_topics: Vec<String> =
         topics.iter().filter(|topic| topic.partitions.is_empty()).map(|topic| topic.topic.clone()).collect();
-    let (mut existing, mut statuses) = (BTreeSet::new(), BTreeMap::new());
+    let (mut existing, mut statuses) = (SortedSet::new(), SortedMap::new());
     // Skip the request for an empty list, which a broker would treat as all topics.
     if !whole_topics.is_empty() {
         for (name, result) in groups.admin.describe_topics(&whole_topics).await.map_err(|error| client_error(&error))? {

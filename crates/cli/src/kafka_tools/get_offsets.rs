@@ -10,9 +10,10 @@ use client::{
     cluster::Cluster,
     consumer::{Consumer, ConsumerOptions},
 };
+use collections::SortedMap;
 use protocol::ids::{PartitionIndex, WallMillis};
 use runtime::task::block_on_real;
-use std::{collections::BTreeMap, process::ExitCode};
+use std::process::ExitCode;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-get-offsets",
@@ -85,7 +86,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let time = time(options.get("--time").unwrap_or("latest"))?;
     block_on_real(async {
         let admin = settings.admin();
-        let mut timestamps = BTreeMap::new();
+        let mut timestamps = SortedMap::new();
         for topic in admin.list_topics().await.map_err(|error| command_error(&error.to_string()))? {
             let rules: Vec<&TopicPartitionFilter> =
                 rules.iter().filter(|rule| rule.topics.allows(&topic.name, topic.is_internal)).collect();

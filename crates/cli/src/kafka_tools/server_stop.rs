@@ -5,9 +5,9 @@ use super::{
     options::{OptionSpec, ToolOptions},
 };
 use crate::{commands::server::container, environment, output::CliError, properties};
+use collections::SortedMap;
 use rustix::process::getuid;
 use std::{
-    collections::BTreeMap,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -95,7 +95,7 @@ fn matches_filters(process: &Process, config: &Path, filters: &[(&str, &str)]) -
     if filters.is_empty() {
         return true;
     }
-    let mut pairs: BTreeMap<String, String> = properties::read(config).unwrap_or_default().into_iter().collect();
+    let mut pairs: SortedMap<String, String> = properties::read(config).unwrap_or_default().into_iter().collect();
     pairs.extend(process.environ().iter().filter_map(|entry| {
         let (variable, value) = entry.to_str()?.split_once('=')?;
         Some((environment::property(variable)?, value.to_owned()))

@@ -10,12 +10,13 @@ use client::{
     ClientError,
     admin::{Admin, ConfigEntry, ConfigResource, NewTopic, PartitionDescription, TopicDescription},
 };
+use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, PartitionIndex},
 };
 use runtime::task::block_on_real;
-use std::{collections::BTreeMap, process::ExitCode};
+use std::process::ExitCode;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-topics",
@@ -135,7 +136,7 @@ async fn create(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
         let counts = [("--partitions", &[][..]), ("--replication-factor", &[][..])];
         check_invalid_args(options, "--replica-assignment", &counts)?;
     }
-    let mut configs = BTreeMap::new();
+    let mut configs = SortedMap::new();
     for pair in options.all("--config") {
         let (key, value) = pair.split_once('=').ok_or_else(|| {
             CliError::new(
@@ -168,7 +169,7 @@ async fn create(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
 }
 
 /// Parses `--replica-assignment`. In `1:2,2:3`, partition 0 is on brokers 1 and 2, and partition 1 on brokers 2 and 3.
-fn assignment(text: &str) -> Result<BTreeMap<PartitionIndex, Vec<BrokerId>>, OptionError> {
+fn assignment(text: &str) -> Result<SortedMap<PartitionIndex, Vec<BrokerId>>, OptionError> {
     let invalid = || OptionError::InvalidNumber { option: "--replica-assignment", value: text.to_owned() };
     let brokers = |part: &str| part.split(':').map(|id| id.trim().parse().map(BrokerId)).collect::<Result<Vec<_>, _>>();
     let partition =
@@ -180,7 +181,7 @@ async fn alter(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
     options.required("--topic")?;
     let count = options.required("--partitions").and_then(|_| options.number("--partitions"))?;
     let Some(count) = count else { return Ok(()) };
-    let counts: BTreeMap<String, i32> =
+    let counts: SortedMap<String, i32> =
         selected_topics(admin, options).await?.into_iter().map(|name| (name, count)).collect();
     if counts.is_empty() {
         return Ok(());
@@ -220,7 +221,7 @@ async fn describe(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> 
     }
     let resources: Vec<ConfigResource> = topics.iter().cloned().map(ConfigResource::Topic).collect();
     let described = admin.describe_topics(&topics).await.map_err(command_error)?;
-    let mut configs = BTreeMap::new();
+    let mut configs = SortedMap::new();
     for description in admin.describe_configs(&resources).await.map_err(command_error)? {
         if let (ConfigResource::Topic(name), Ok(entries)) = (description.resource, description.entries) {
             configs.insert(name, entries);
@@ -274,7 +275,7 @@ impl DescribeFilter {
 
     /// Formats a line for the topic and one for each partition, omitting those that are filtered out
     /// (`TopicService.describeTopic`).
-    fn text(self, name: &str, topic: &TopicDescription, configs: Option<&BTreeMap<String, ConfigEntry>>) -> String {
+    fn text(self, name: &str, topic: &TopicDescription, configs: Option<&SortedMap<String, ConfigEntry>>) -> String {
         let value = |entry: &ConfigEntry| entry.value.clone().unwrap_or_default();
         let min_isr = configs.and_then(|all| value(all.get("min.insync.replicas")?).parse().ok());
         let overridden: Vec<String> = configs
@@ -338,7 +339,7 @@ mod tests {
         TopicDescription { topic_id: TopicId::ZERO, is_internal: false, partitions }
     }
 
-    fn configs() -> BTreeMap<String, ConfigEntry> {
+    fn configs() -> SortedMap<String, ConfigEntry> {
         let entry = |value: &str, source: i8| ConfigEntry {
             value: Some(value.to_owned()),
             source,
@@ -346,7 +347,7 @@ mod tests {
             is_sensitive: false,
             synonyms: Vec::new(),
         };
-        BTreeMap::from([
+        SortedMap::from([
             ("min.insync.replicas".to_owned(), entry("2", 4)),
             ("retention.ms".to_owned(), entry("1", 1)),
             ("segment.ms".to_owned(), entry("1", DEFAULT_SOURCE)),

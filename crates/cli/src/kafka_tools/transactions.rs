@@ -10,12 +10,13 @@ use client::{
     ClientError, PartitionName,
     admin::{Admin, ProducerDescription, TransactionFilter},
 };
+use collections::SortedSet;
 use protocol::{
     ids::{BrokerId, CoordinatorEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId},
     transaction::ProducerIdAndEpoch,
 };
 use runtime::{task::block_on_real, time};
-use std::{collections::BTreeSet, process::ExitCode, str::FromStr, time::Duration};
+use std::{process::ExitCode, str::FromStr, time::Duration};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-transactions",
@@ -130,7 +131,7 @@ async fn list(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
 }
 
 async fn describe(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
-    let ids = BTreeSet::from([options.required("--transactional-id")?.to_owned()]);
+    let ids = SortedSet::from([options.required("--transactional-id")?.to_owned()]);
     for (id, outcome) in admin.describe_transactions(&ids).await {
         let one = outcome
             .map_err(|error| failed_to(&format!("describe transaction state of transactional-id `{id}`"), &error))?;
@@ -165,7 +166,7 @@ async fn describe_producers(admin: &Admin, options: &ToolOptions) -> Result<(), 
     let (partition, replica) = (required_partition(options)?, options.number("--broker-id")?.map(BrokerId));
     let source = replica.map_or_else(|| "leader".to_owned(), |replica| format!("broker {replica}"));
     let failed = |error| failed_to(&format!("describe producers for partition {partition} on {source}"), &error);
-    let described = admin.describe_producers(&BTreeSet::from([partition.clone()]), replica).await.map_err(failed)?;
+    let described = admin.describe_producers(&SortedSet::from([partition.clone()]), replica).await.map_err(failed)?;
     let headings = [
         "ProducerId",
         "ProducerEpoch",
@@ -254,7 +255,7 @@ async fn find_hanging(admin: &Admin, options: &ToolOptions) -> Result<(), CliErr
 }
 
 async fn force_terminate(admin: &Admin, options: &ToolOptions) -> Result<(), CliError> {
-    let ids = BTreeSet::from([options.required("--transactionalId")?.to_owned()]);
+    let ids = SortedSet::from([options.required("--transactionalId")?.to_owned()]);
     for (id, outcome) in admin.fence_producers(&ids).await {
         outcome.map_err(|error| failed_to(&format!("force terminate transactionalId `{id}`"), &error))?;
     }

@@ -3,8 +3,9 @@
 //! Without it, a client could fill the disk, or push other lines out of the log queue. Each place in the code has its
 //! own limit, so that a flood of one message hides no other.
 
+use collections::SortedMap;
 use runtime::time::wall_now;
-use std::{collections::BTreeMap, sync::Mutex};
+use std::sync::Mutex;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::{Layer, layer::Context};
 
@@ -18,7 +19,7 @@ const INTERVAL_MS: i64 = 10_000;
 #[derive(Default)]
 pub(super) struct RateLimit {
     /// By the name of the event, which includes its file and line.
-    intervals: Mutex<BTreeMap<&'static str, Interval>>,
+    intervals: Mutex<SortedMap<&'static str, Interval>>,
 }
 
 #[derive(Default)]

@@ -16,10 +16,10 @@ use administration::{
     records,
 };
 use client::{Offset, PartitionIndex};
+use collections::SortedSet;
 use futures_util::future::BoxFuture;
 use maud::{Markup, html};
 use runtime::time;
-use std::collections::BTreeSet;
 
 /// The most partitions that a preview lists.
 const ROWS_MAX: usize = 100;
@@ -38,7 +38,7 @@ struct Reset {
 fn form(console: &Console, _: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
     let (groups, name) = (console.monitor.groups(), given.text("group"));
     let group = groups.groups.get(name).ok_or_else(|| format!("the group '{name}' does not exist"))?;
-    let topics: BTreeSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
+    let topics: SortedSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
     let body = html! {
         p { "The members of " b { (name) } " will skip records, or process them again." }
         div.pair {
@@ -82,7 +82,7 @@ fn parse(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, Str
         }
         other => return Err(format!("invalid target '{other}': write earliest, latest, offset, shift or time")),
     };
-    let partitions = BTreeSet::from_iter(given.number::<i32>("partition")?.map(PartitionIndex));
+    let partitions = SortedSet::from_iter(given.number::<i32>("partition")?.map(PartitionIndex));
     if !partitions.is_empty() && !given.has("topic") {
         return Err("choose the topic of the partition".to_owned());
     }

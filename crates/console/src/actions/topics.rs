@@ -18,10 +18,10 @@ use client::{
     RecordHeader,
     admin::{AlterConfigOp, ConfigResource},
 };
+use collections::SortedMap;
 use futures_util::future::BoxFuture;
 use maud::html;
 use protocol::record_batch::partition_for_key;
-use std::collections::BTreeMap;
 
 /// Room for the largest record that fits into a form. The topic's `max.message.bytes` decides.
 const RECORD_BYTES_MAX: usize = 8 << 20;
@@ -36,7 +36,7 @@ pub(super) static KINDS: [ActionKind; 6] = [
 ];
 
 /// Fails with the error of a call, or else with that of its first item.
-fn check<K, T>(results: Result<BTreeMap<K, Result<T, ClientError>>, ClientError>) -> Result<(), String> {
+fn check<K, T>(results: Result<SortedMap<K, Result<T, ClientError>>, ClientError>) -> Result<(), String> {
     results
         .and_then(|results| results.into_values().try_for_each(|result| result.map(drop)))
         .map_err(|it| it.to_string())

@@ -11,8 +11,9 @@ use administration::{
     open_transactions,
 };
 use client::{IsolationLevel, Offset, PartitionName};
+use collections::SortedMap;
 use runtime::time::{self, Instant};
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 /// An age takes a fetch, so only this many of the groups that lag most have one, in this many partitions each.
 const GROUPS_MAX: usize = 10;
@@ -21,7 +22,7 @@ const PARTITIONS_MAX: usize = 100;
 const PACE_MIN: usize = 3_000;
 
 /// The age of the record at an offset, and when it was that.
-type KnownAges = BTreeMap<(PartitionName, Offset), (Duration, Instant)>;
+type KnownAges = SortedMap<(PartitionName, Offset), (Duration, Instant)>;
 
 pub(super) async fn run(mut pacer: Pacer) {
     let (monitor, mut service, mut known) = (pacer.monitor.clone(), None, KnownAges::new());
@@ -46,14 +47,14 @@ async fn ages(
     monitor: &Monitor,
     service: &ConsumerGroupService,
     known: &mut KnownAges,
-) -> BTreeMap<String, BTreeMap<PartitionName, Duration>> {
+) -> SortedMap<String, SortedMap<PartitionName, Duration>> {
     let snapshot = monitor.groups();
     let mut names: Vec<String> =
         snapshot.groups.iter().filter(|(_, it)| it.lag > Some(0)).map(|(name, _)| name.clone()).collect();
     names.sort_by_cached_key(|name| Reverse(snapshot.groups[name].lag));
     names.truncate(GROUPS_MAX);
     names.extend(monitor.viewed_groups.lock().clone());
-    let (mut all, mut earlier) = (BTreeMap::new(), std::mem::take(known));
+    let (mut all, mut earlier) = (SortedMap::new(), std::mem::take(known));
     let key = |row: &PartitionLag| Some((row.partition.clone(), row.committed.as_ref()?.offset));
     for name in names {
         let Some(group) = snapshot.groups.get(&name) else { continue };
@@ -88,7 +89,7 @@ async fn transactions(
         let stable = stable.ok()??;
         (stable < cluster.partition(&tp)?.end?).then_some((tp, stable))
     };
-    let held: BTreeMap<PartitionName, Offset> = stable.into_iter().filter_map(behind).take(PARTITIONS_MAX).collect();
+    let held: SortedMap<PartitionName, Offset> = stable.into_iter().filter_map(behind).take(PARTITIONS_MAX).collect();
     let partitions: Vec<PartitionName> = held.keys().cloned().collect();
     match Box::pin(open_transactions::blocking(&service.admin, &partitions)).await {
         Ok(diagnoses) => diagnoses.into_iter().map(|it| (it.open.partition.clone(), it.to_string())).collect(),

@@ -11,6 +11,7 @@ use client::{
     BrokerId, ClientError, IsolationLevel, PartitionName, TopicId,
     admin::{PartitionDescription, TopicDescription},
 };
+use collections::SortedMap;
 use futures_util::future::join_all;
 use protocol::messages::{
     DescribeConfigsRequest, DescribeLogDirsRequest, DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse,
@@ -18,7 +19,7 @@ use protocol::messages::{
     metadata_response::MetadataResponsePartition, topic_name,
 };
 use runtime::time;
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// One sample in this many also asks for the sizes of the logs, and one in this many for all configurations.
 const SIZES_EVERY: u64 = 5;
@@ -27,7 +28,7 @@ const TOPICS_PER_REQUEST: usize = 500;
 /// The time constant of the moving average of a rate.
 const RATE_SMOOTHING_MS: f64 = 3_000.0;
 
-type Topics = BTreeMap<Arc<str>, TopicStatus>;
+type Topics = SortedMap<Arc<str>, TopicStatus>;
 
 struct Sampler {
     monitor: Arc<Monitor>,
@@ -214,7 +215,7 @@ fn topics_of(metadata: &MetadataResponse, before: &ClusterSnapshot) -> Topics {
                     failed,
                     start: None,
                     end: None,
-                    sizes: BTreeMap::new(),
+                    sizes: SortedMap::new(),
                     rate: 0.0,
                 };
             };

@@ -10,11 +10,9 @@ use administration::{
     health::ProbePlan,
 };
 use client::{ClientError, ErrorCode, IsolationLevel};
+use collections::{SortedMap, SortedSet};
 use runtime::time;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// The number of groups in one request.
 const GROUPS_PER_CALL: usize = 500;
@@ -60,14 +58,14 @@ async fn sample(
     service: &ConsumerGroupService,
     brokers: &ProbePlan,
     before: &GroupsSnapshot,
-) -> Result<BTreeMap<String, GroupStatus>, ClientError> {
-    let (names, mut groups) = (Vec::from_iter(service.group_ids().await?), BTreeMap::new());
+) -> Result<SortedMap<String, GroupStatus>, ClientError> {
+    let (names, mut groups) = (Vec::from_iter(service.group_ids().await?), SortedMap::new());
     for chunk in names.chunks(GROUPS_PER_CALL) {
-        let chunk: BTreeSet<String> = chunk.iter().cloned().collect();
+        let chunk: SortedSet<String> = chunk.iter().cloned().collect();
         let described = Box::pin(service.admin.describe_groups(&chunk)).await;
         let mut committed = Box::pin(service.admin.list_group_offsets(&chunk)).await;
         for (name, description) in described {
-            let offsets = committed.remove(&name).unwrap_or_else(|| Ok(BTreeMap::new()));
+            let offsets = committed.remove(&name).unwrap_or_else(|| Ok(SortedMap::new()));
             let status = match (description, offsets) {
                 (Ok(description), Ok(offsets)) => {
                     let mut partitions = PartitionLag::of_group(&description, offsets);
@@ -89,8 +87,8 @@ async fn sample(
 
 /// Adds the lag. The high watermarks of the snapshot are older than the commits, so a leader is asked again where a
 /// group seems to be ahead of its log. If it does not respond, that lag is unknown.
-async fn add_lag(groups: &mut BTreeMap<String, GroupStatus>, cluster: &ClusterSnapshot, brokers: &ProbePlan) {
-    let mut doubtful = BTreeSet::new();
+async fn add_lag(groups: &mut SortedMap<String, GroupStatus>, cluster: &ClusterSnapshot, brokers: &ProbePlan) {
+    let mut doubtful = SortedSet::new();
     for row in groups.values_mut().flat_map(|group| &mut group.partitions) {
         row.log_end = cluster.partition(&row.partition).and_then(|partition| partition.end);
         doubtful.extend(is_ahead(row).then(|| row.partition.clone()));

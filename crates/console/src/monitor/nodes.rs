@@ -3,8 +3,8 @@
 use crate::snapshot::{ClusterSnapshot, NodeCondition, NodeStatus};
 use administration::health::{ClusterHealth, NodeState, QuorumState};
 use client::BrokerId;
+use collections::{SortedMap, SortedSet};
 use protocol::messages::MetadataResponse;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the nodes. `cluster` has the current topics and the previous nodes, because the metadata omits the address
 /// and the rack of a broker that is fenced.
@@ -12,9 +12,9 @@ pub(super) fn describe(
     cluster: &ClusterSnapshot,
     health: &ClusterHealth,
     metadata: Option<&MetadataResponse>,
-) -> BTreeMap<i32, NodeStatus> {
+) -> SortedMap<i32, NodeStatus> {
     let (brokers, voters) = members(cluster, health);
-    let mut nodes = BTreeMap::new();
+    let mut nodes = SortedMap::new();
     for id in brokers.union(&voters).copied() {
         let (known, probe) = (cluster.nodes.get(&id), health.brokers.get(&BrokerId(id)));
         let listed = metadata.and_then(|metadata| metadata.brokers.iter().find(|broker| broker.node_id.0 == id));
@@ -49,15 +49,15 @@ pub(super) fn describe(
 }
 
 /// Returns the ids of the brokers and of the voters.
-fn members(cluster: &ClusterSnapshot, health: &ClusterHealth) -> (BTreeSet<i32>, BTreeSet<i32>) {
+fn members(cluster: &ClusterSnapshot, health: &ClusterHealth) -> (SortedSet<i32>, SortedSet<i32>) {
     let replicas = cluster.partitions().flat_map(|(_, _, partition)| &partition.description.replicas);
-    let mut brokers: BTreeSet<i32> = health.brokers.keys().chain(replicas).map(|id| id.0).collect();
+    let mut brokers: SortedSet<i32> = health.brokers.keys().chain(replicas).map(|id| id.0).collect();
     if let Some(local) = &health.local {
         brokers.extend(local.ports.values());
         return (brokers, local.voters.iter().copied().collect());
     }
     let reply = health.source().and_then(|probe| probe.result.as_ref().ok());
-    let mut voters: BTreeSet<i32> = reply.iter().flat_map(|reply| reply.voters.iter().copied()).collect();
+    let mut voters: SortedSet<i32> = reply.iter().flat_map(|reply| reply.voters.iter().copied()).collect();
     if voters.is_empty() {
         voters.extend(cluster.nodes.values().filter(|node| node.is_voter).map(|node| node.id));
     }

@@ -14,9 +14,10 @@ use client::{
     PartitionName,
     admin::{GroupDescription, GroupState},
 };
+use collections::SortedSet;
 use maud::{Markup, html};
 use protocol::wording::comma_list;
-use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
+use std::{cmp::Reverse, time::Duration};
 
 /// The most members and transactions that a page lists.
 const ROWS_MAX: usize = 100;
@@ -108,7 +109,7 @@ pub(super) fn trend(visit: &Visit, group: &str) -> Markup {
 }
 
 fn group_row(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
-    let topics: BTreeSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
+    let topics: SortedSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
     html! {
         tr {
             td.name { a href=(group_url(name)) { @if name.trim().is_empty() { "(blank)" } @else { (name) } } }

@@ -15,8 +15,9 @@ use crate::{
 };
 use administration::health::{NodeState, Severity};
 use axum::response::Html;
+use collections::SortedMap;
 use maud::{Markup, html};
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::cmp::Reverse;
 
 /// The most problems, topics and groups that the page lists.
 const ROWS_MAX: usize = 5;
@@ -175,7 +176,7 @@ fn unhealthy_topic(cluster: &ClusterSnapshot, name: &str, topic: &TopicStatus) -
 }
 
 fn nodes(visit: &Visit) -> Markup {
-    let mut racks: BTreeMap<Option<&str>, Vec<&NodeStatus>> = BTreeMap::new();
+    let mut racks: SortedMap<Option<&str>, Vec<&NodeStatus>> = SortedMap::new();
     for node in visit.cluster.nodes.values() {
         racks.entry(node.rack.as_deref()).or_default().push(node);
     }

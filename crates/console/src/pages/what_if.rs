@@ -13,9 +13,9 @@ use crate::{
     what_if::{AffectedPartition, FailureImpact, PartitionEffect},
 };
 use axum::response::Html;
+use collections::SortedSet;
 use maud::{Markup, html};
 use protocol::wording::comma_list;
-use std::collections::BTreeSet;
 
 pub(crate) async fn page(visit: Visit) -> Html<String> {
     let (cluster, rack) = (&visit.cluster, visit.given.text("rack"));
@@ -27,7 +27,7 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
     } else {
         format!("rack {rack}")
     };
-    let racks: BTreeSet<&str> = cluster.nodes.values().filter_map(|node| node.rack.as_deref()).collect();
+    let racks: SortedSet<&str> = cluster.nodes.values().filter_map(|node| node.rack.as_deref()).collect();
     let choice = |key, value: &str, label: String| {
         let current = (visit.given.text(key) == value).then_some("page");
         html! {

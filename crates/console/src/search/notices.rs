@@ -1,7 +1,7 @@
 //! Pure. What a search could not read, with one line for each reason.
 
 use client::PartitionName;
-use std::collections::{BTreeMap, BTreeSet};
+use collections::{SortedMap, SortedSet};
 
 /// The most reasons that are kept, and the most partitions that the line of one names.
 const REASONS_MAX: usize = 10;
@@ -10,7 +10,7 @@ const EXAMPLES_MAX: usize = 3;
 /// The partitions that each reason applies to.
 #[derive(Debug, Default)]
 pub(crate) struct ScanNotices {
-    partitions: BTreeMap<String, BTreeSet<PartitionName>>,
+    partitions: SortedMap<String, SortedSet<PartitionName>>,
     is_incomplete: bool,
 }
 
@@ -28,7 +28,7 @@ impl ScanNotices {
     }
 
     pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
-        let line = |(reason, partitions): (&String, &BTreeSet<PartitionName>)| {
+        let line = |(reason, partitions): (&String, &SortedSet<PartitionName>)| {
             let names: Vec<String> = partitions.iter().take(EXAMPLES_MAX).map(ToString::to_string).collect();
             let others = partitions.len() - names.len();
             let more = if others > 0 { format!(" and {others} more") } else { String::new() };

@@ -2,7 +2,7 @@
 
 use super::{ScanStart, SearchQuery};
 use client::ConsumerRecord;
-use std::collections::BTreeMap;
+use collections::SortedMap;
 
 /// The place of a record in the list. The lower one comes first.
 pub(crate) type Rank = [i64; 4];
@@ -14,15 +14,15 @@ pub(crate) struct Ranking<T> {
     /// The records of a single partition are listed by offset, because their producers choose their timestamps.
     is_by_time: bool,
     /// The value is `None` once it has been taken.
-    best: BTreeMap<Rank, Option<T>>,
+    best: SortedMap<Rank, Option<T>>,
     /// The number of matches of each cursor.
-    matches: BTreeMap<usize, usize>,
+    matches: SortedMap<usize, usize>,
 }
 
 impl<T> Ranking<T> {
     pub(crate) fn new(query: &SearchQuery) -> Self {
         let is_by_time = query.partitions.len() > 1;
-        Self { start: query.start, limit: query.limit, is_by_time, best: BTreeMap::new(), matches: BTreeMap::new() }
+        Self { start: query.start, limit: query.limit, is_by_time, best: SortedMap::new(), matches: SortedMap::new() }
     }
 
     /// Offers the matches of one batch, which a scan has fetched in this round. Only one that is kept is summarized.

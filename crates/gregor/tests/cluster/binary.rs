@@ -312,8 +312,8 @@ fn test_command_runs_program_against_node_and_returns_its_exit_code() {
 }
 
 /// Returns the environment variables of each service in a compose file, including those merged in with `<<`.
-fn services(compose: &str) -> std::collections::BTreeMap<String, Vec<(String, String)>> {
-    let mut found: std::collections::BTreeMap<String, Vec<(String, String)>> = Default::default();
+fn services(compose: &str) -> collections::SortedMap<String, Vec<(String, String)>> {
+    let mut found: collections::SortedMap<String, Vec<(String, String)>> = Default::default();
     let (mut shared, mut owner) = (Vec::new(), None);
     for line in compose.lines().filter(|line| !line.trim_start().starts_with('#')) {
         let indent = line.len() - line.trim_start().len();

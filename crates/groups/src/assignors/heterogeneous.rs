@@ -7,9 +7,9 @@
 use super::{GroupSpec, by_topic};
 use crate::ids::MemberId;
 use crate::record::TopicPartitions;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{PartitionIndex, TopicId};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of balancing passes over all topics (`MAX_ITERATION_COUNT`). One pass is nearly always enough;
 /// the limit bounds the time for which an assignment blocks the coordinator.
@@ -23,7 +23,7 @@ struct AssignmentBuilder {
     /// The number of partitions assigned to each member.
     loads: Vec<usize>,
     /// The member that each partition is assigned to.
-    owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberIndex>>,
+    owners: SortedMap<TopicId, SortedMap<PartitionIndex, MemberIndex>>,
 }
 
 #[instrumentation::mutate]
@@ -31,7 +31,7 @@ impl AssignmentBuilder {
     /// Starts with the partitions that members can keep from their previous targets.
     fn retained(group: &GroupSpec) -> Self {
         let retained = group.retained();
-        let mut builder = Self { loads: vec![0; retained.len()], owners: BTreeMap::new() };
+        let mut builder = Self { loads: vec![0; retained.len()], owners: SortedMap::new() };
         for (member, partitions) in retained.into_iter().enumerate() {
             for (topic, partition) in partitions {
                 builder.assign(topic, partition, member);
@@ -48,7 +48,7 @@ impl AssignmentBuilder {
     }
 
     /// Returns the members ordered by load.
-    fn ranked(&self, members: impl IntoIterator<Item = MemberIndex>) -> BTreeSet<(usize, MemberIndex)> {
+    fn ranked(&self, members: impl IntoIterator<Item = MemberIndex>) -> SortedSet<(usize, MemberIndex)> {
         members.into_iter().map(|member| (self.loads[member], member)).collect()
     }
 
@@ -68,7 +68,7 @@ impl AssignmentBuilder {
     /// Moves partitions of the topic from the most loaded owner to the least loaded subscriber while that improves the
     /// balance. Returns whether any partition moved.
     fn balance_topic(&mut self, topic: TopicId, subscribers: &[MemberIndex]) -> bool {
-        let mut held: BTreeMap<MemberIndex, Vec<PartitionIndex>> = BTreeMap::new();
+        let mut held: SortedMap<MemberIndex, Vec<PartitionIndex>> = SortedMap::new();
         for (partition, member) in self.owners.get(&topic).into_iter().flatten() {
             held.entry(*member).or_default().push(*partition);
         }
@@ -98,7 +98,7 @@ impl AssignmentBuilder {
 
 /// Computes an assignment that is as balanced as the subscriptions allow.
 #[instrumentation::mutate]
-pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
+pub(super) fn assign(group: &GroupSpec) -> SortedMap<MemberId, TopicPartitions> {
     let mut builder = AssignmentBuilder::retained(group);
     let topics = ordered_topics(group);
     for (topic, subscribers) in &topics {
@@ -126,7 +126,7 @@ pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
 /// ascending subscriber count. The topics with the most placement choices are thus assigned last.
 #[instrumentation::mutate]
 fn ordered_topics(group: &GroupSpec) -> Vec<(TopicId, Vec<MemberIndex>)> {
-    let mut subscribers: BTreeMap<TopicId, Vec<MemberIndex>> = BTreeMap::new();
+    let mut subscribers: SortedMap<TopicId, Vec<MemberIndex>> = SortedMap::new();
     for (member, spec) in group.members.values().enumerate() {
         for topic in spec.topics.iter().filter(|topic| group.partition_counts.contains_key(topic)) {
             subscribers.entry(*topic).or_default().push(member);

@@ -7,15 +7,15 @@
 use super::{GroupSpec, MemberSpec, by_topic};
 use crate::ids::MemberId;
 use crate::record::TopicPartitions;
+use collections::SortedMap;
 use protocol::ids::TopicId;
-use std::collections::BTreeMap;
 
 /// Assigns ranges of equal length for each topic. If the partitions do not divide evenly, the first subscribers get one
 /// more.
 #[instrumentation::mutate]
-pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
+pub(super) fn assign(group: &GroupSpec) -> SortedMap<MemberId, TopicPartitions> {
     let members = ordered(group);
-    let mut assignment: BTreeMap<MemberId, TopicPartitions> =
+    let mut assignment: SortedMap<MemberId, TopicPartitions> =
         group.members.keys().map(|member| (member.clone(), TopicPartitions::new())).collect();
     for topic in group.partition_counts.keys() {
         let subscribers: Vec<_> = members.iter().filter(|(_, spec)| spec.topics.contains(topic)).collect();

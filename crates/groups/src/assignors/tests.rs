@@ -3,13 +3,13 @@
 use super::{Assignor, GroupSpec, MemberSpec};
 use crate::ids::{InstanceId, MemberId};
 use crate::record::TopicPartitions;
+use collections::{SortedMap, SortedSet};
 use proptest::prelude::*;
 use protocol::ids::{PartitionIndex, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use uuid::Uuid;
 
-type Assignment = BTreeMap<MemberId, TopicPartitions>;
+type Assignment = SortedMap<MemberId, TopicPartitions>;
 
 fn topic(id: u128) -> TopicId {
     TopicId(Uuid::from_u128(id))
@@ -38,11 +38,11 @@ fn with_targets(mut group: GroupSpec, assignment: &Assignment) -> GroupSpec {
 }
 
 fn load(assignment: &Assignment, member: &MemberId) -> usize {
-    assignment[member].values().map(BTreeSet::len).sum()
+    assignment[member].values().map(SortedSet::len).sum()
 }
 
-fn owners(assignment: &Assignment) -> BTreeMap<(TopicId, PartitionIndex), MemberId> {
-    let mut owners = BTreeMap::new();
+fn owners(assignment: &Assignment) -> SortedMap<(TopicId, PartitionIndex), MemberId> {
+    let mut owners = SortedMap::new();
     for (member, topics) in assignment {
         for (topic, partitions) in topics {
             for partition in partitions {

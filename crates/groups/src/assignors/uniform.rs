@@ -7,17 +7,17 @@
 use super::{GroupSpec, by_topic};
 use crate::ids::MemberId;
 use crate::record::TopicPartitions;
-use std::collections::{BTreeMap, BTreeSet};
+use collections::{SortedMap, SortedSet};
 
 /// Spreads all partitions evenly over all members.
 ///
 /// # Panics
 /// If the members subscribe to different topics.
 #[instrumentation::mutate]
-pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, TopicPartitions> {
+pub(super) fn assign(group: &GroupSpec) -> SortedMap<MemberId, TopicPartitions> {
     assert!(group.is_homogeneous(), "subscriptions are not homogeneous: {group:?}");
-    let Some(first) = group.members.values().next() else { return BTreeMap::new() };
-    let mut unassigned: BTreeSet<_> =
+    let Some(first) = group.members.values().next() else { return SortedMap::new() };
+    let mut unassigned: SortedSet<_> =
         first.topics.iter().flat_map(|topic| group.partitions(*topic).map(|partition| (*topic, partition))).collect();
 
     let mut assignments = group.retained();

@@ -315,7 +315,7 @@ fn reject(member: MemberId, error: ErrorCode, ticket: Ticket, out: &mut Effects<
 #[instrumentation::mutate]
 pub(crate) fn distinct(protocols: Vec<(String, Bytes)>) -> Vec<(String, Bytes)> {
     let mut distinct: Vec<(String, Bytes)> = Vec::new();
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = collections::SortedSet::new();
     for (name, metadata) in protocols {
         if seen.insert(name.clone()) {
             distinct.push((name, metadata));

@@ -7,9 +7,9 @@ use super::millis;
 use crate::effects::Ticket;
 use crate::ids::{InstanceId, MemberId};
 use bytes::Bytes;
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A member of a classic group (`ClassicGroupMember`).
 #[derive(Clone, Debug, Default)]
@@ -88,19 +88,19 @@ pub(super) enum ExpiredSession {
 /// The members and pending members of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Members {
-    members: BTreeMap<MemberId, Member>,
+    members: SortedMap<MemberId, Member>,
     /// The member id of each static member, by instance id.
-    instances: BTreeMap<InstanceId, MemberId>,
+    instances: SortedMap<InstanceId, MemberId>,
     /// The pending members, each with its deadline for rejoining with the member id (KIP-394).
-    pending: BTreeMap<MemberId, MonotonicMillis>,
+    pending: SortedMap<MemberId, MonotonicMillis>,
     /// The number of members that support each protocol.
-    protocol_counts: BTreeMap<String, usize>,
+    protocol_counts: SortedMap<String, usize>,
     /// The number of pending JoinGroup requests.
     joining: usize,
     /// An upper bound on the members' size in the group's record, in bytes, without their assignments.
     record_bytes: usize,
     /// The deadlines of members and pending members, earliest first.
-    deadlines: BTreeSet<(MonotonicMillis, MemberId)>,
+    deadlines: SortedSet<(MonotonicMillis, MemberId)>,
 }
 
 #[instrumentation::mutate]
@@ -183,7 +183,7 @@ impl Members {
     /// number of members.
     pub(super) fn select_protocol(&self) -> Option<&str> {
         let is_candidate = |name: &str| self.protocol_counts.get(name) == Some(&self.members.len());
-        let mut votes = BTreeMap::<&str, usize>::new();
+        let mut votes = SortedMap::<&str, usize>::new();
         for member in self.members.values() {
             let vote = member.protocols.iter().map(|(name, _)| name.as_str()).find(|name| is_candidate(name));
             *votes.entry(vote.expect("all members share a protocol")).or_default() += 1;
@@ -368,8 +368,8 @@ impl Members {
 impl Members {
     /// Checks all counters and indexes against the members.
     pub(super) fn assert_consistent(&self) {
-        let mut protocol_counts = BTreeMap::<String, usize>::new();
-        let mut deadlines = BTreeSet::new();
+        let mut protocol_counts = SortedMap::<String, usize>::new();
+        let mut deadlines = SortedSet::new();
         for (id, member) in &self.members {
             for (name, _) in &member.protocols {
                 *protocol_counts.entry(name.clone()).or_default() += 1;

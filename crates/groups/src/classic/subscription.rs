@@ -4,17 +4,17 @@ use super::ClassicGroup;
 use crate::ids::TopicName;
 use crate::record::ClassicMemberValue;
 use bytes::{Buf, Bytes};
-use std::collections::BTreeSet;
+use collections::SortedSet;
 
 #[instrumentation::mutate]
 impl ClassicGroup {
     /// Returns the topics that the members subscribe to; `None` if the members are not consumers, or if a subscription
     /// cannot be parsed (`ClassicGroup.computeSubscribedTopics`).
-    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<TopicName>> {
+    pub(super) fn subscribed_topics(&self) -> Option<SortedSet<TopicName>> {
         if !self.has_consumer_protocol_type() {
             return None;
         }
-        let mut topics = BTreeSet::new();
+        let mut topics = SortedSet::new();
         for (_, member) in self.members.iter() {
             read_topics(self.metadata(member), &mut topics)?;
         }
@@ -26,7 +26,7 @@ impl ClassicGroup {
 impl ClassicMemberValue {
     /// Whether the member's metadata is a consumer subscription that includes the topic.
     pub fn is_subscribed_to(&self, topic: &TopicName) -> bool {
-        let mut topics = BTreeSet::new();
+        let mut topics = SortedSet::new();
         read_topics(self.subscription.clone(), &mut topics).is_some() && topics.contains(topic)
     }
 }
@@ -34,7 +34,7 @@ impl ClassicMemberValue {
 /// Adds the topics of a `ConsumerProtocolSubscription` to `topics`. Only the fields of version 0 are read, which are a
 /// prefix of every later version. Returns `None` if they are malformed or too many.
 #[instrumentation::mutate]
-fn read_topics(mut from: Bytes, topics: &mut BTreeSet<TopicName>) -> Option<()> {
+fn read_topics(mut from: Bytes, topics: &mut SortedSet<TopicName>) -> Option<()> {
     let _version = from.try_get_i16().ok()?;
     let count = usize::try_from(from.try_get_i32().ok()?).ok().filter(|count| *count <= crate::embedded::TOPICS_MAX)?;
     for _ in 0..count {
@@ -78,7 +78,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn topics(bytes: impl Into<Bytes>) -> Option<Vec<String>> {
-        let mut topics = BTreeSet::new();
+        let mut topics = SortedSet::new();
         read_topics(bytes.into(), &mut topics)?;
         Some(topics.iter().map(ToString::to_string).collect())
     }

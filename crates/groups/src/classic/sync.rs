@@ -6,9 +6,9 @@ use crate::effects::{Effects, Ticket};
 use crate::ids::MemberId;
 use crate::record::{ClassicGroupValue, Record};
 use bytes::Bytes;
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
-use std::collections::BTreeMap;
 
 #[instrumentation::mutate]
 impl ClassicGroup {
@@ -89,7 +89,7 @@ impl ClassicGroup {
             self.prepare_rebalance(at, out);
             return;
         }
-        let mut assignments: BTreeMap<MemberId, Bytes> = assignments.into_iter().collect();
+        let mut assignments: SortedMap<MemberId, Bytes> = assignments.into_iter().collect();
         let mut value = ClassicGroupValue { state_since: Some(at.wall), ..self.to_value() };
         for member in &mut value.members {
             member.assignment = assignments.remove(&member.member).unwrap_or_default();

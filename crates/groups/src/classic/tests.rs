@@ -12,7 +12,7 @@ use super::subscription::subscription;
 use super::*;
 use crate::effects::Ticket;
 use crate::ids::InstanceId;
-use std::collections::BTreeMap;
+use collections::SortedMap;
 use uuid::Uuid;
 
 const SESSION: u64 = 10_000;
@@ -24,7 +24,7 @@ struct Fixture {
     group: ClassicGroup,
     now: u64,
     tickets: u64,
-    responses: BTreeMap<Ticket, DelayedResponse>,
+    responses: SortedMap<Ticket, DelayedResponse>,
     records: Vec<Record>,
 }
 
@@ -73,7 +73,7 @@ impl Fixture {
     }
 
     fn from_group(group: ClassicGroup) -> Self {
-        Self { group, now: 0, tickets: 0, responses: BTreeMap::new(), records: Vec::new() }
+        Self { group, now: 0, tickets: 0, responses: SortedMap::new(), records: Vec::new() }
     }
 
     /// Creates a stable group of new members with these client ids. The first is the leader.

@@ -16,9 +16,9 @@ use crate::embedded::{self, Subscription};
 use crate::ids::{Generation, InstanceId, MemberEpoch, MemberId};
 use crate::record::{ClassicMemberMetadata, MemberState, MemberValue, Record};
 use bytes::Bytes;
+use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
-use std::collections::BTreeSet;
 
 /// The result of a JoinGroup to a consumer group.
 #[derive(Clone, Debug, PartialEq)]
@@ -269,8 +269,8 @@ impl ConsumerGroup {
 
     /// Validates a LeaveGroup, and returns the result for each identity and the members to remove. An admin client may
     /// remove members of either protocol (`GroupMetadataManager.classicGroupLeaveToConsumerGroup`).
-    pub(crate) fn classic_leave(&self, leaving: Vec<MemberIdentity>) -> (Vec<LeaveResult>, BTreeSet<MemberId>) {
-        let (mut results, mut removed) = (Vec::with_capacity(leaving.len()), BTreeSet::new());
+    pub(crate) fn classic_leave(&self, leaving: Vec<MemberIdentity>) -> (Vec<LeaveResult>, SortedSet<MemberId>) {
+        let (mut results, mut removed) = (Vec::with_capacity(leaving.len()), SortedSet::new());
         for identity in leaving {
             let error = match self.resolve_identity(&identity) {
                 Ok(member) => {

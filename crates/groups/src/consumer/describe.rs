@@ -5,9 +5,9 @@ use super::{ConsumerGroup, ConsumerGroupConfig, target};
 use crate::assignors::Assignor;
 use crate::ids::{GroupEpoch, GroupId, MemberEpoch, MemberId, TopicName};
 use crate::record::{CurrentAssignmentValue, MemberValue, Record, TopicPartitions};
+use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{PartitionIndex, TopicId};
-use std::collections::BTreeSet;
 use std::fmt;
 
 /// The state of a consumer group, as in Kafka's `ConsumerGroupState`.
@@ -66,7 +66,7 @@ pub struct DescribedPartitions {
     /// The topic's current name.
     pub topic: TopicName,
     /// The assigned partitions.
-    pub partitions: BTreeSet<PartitionIndex>,
+    pub partitions: SortedSet<PartitionIndex>,
 }
 
 /// The protocol that a member uses. The values are those of ConsumerGroupDescribe version 1 (KIP-1099).

@@ -7,19 +7,19 @@ use crate::embedded;
 use crate::ids::{Generation, MemberId};
 use crate::migration::ConvertedMember;
 use crate::record::{ClassicMemberMetadata, MemberValue, TopicPartitions};
-use std::collections::BTreeSet;
+use collections::SortedSet;
 
 #[instrumentation::mutate]
 impl ConsumerGroup {
     /// Whether at least one member remains without `leaving`, and all remaining members use the classic protocol
     /// (`ConsumerGroup.allMembersUseClassicProtocolExcept`).
-    pub(crate) fn is_classic_without(&self, leaving: &BTreeSet<MemberId>) -> bool {
+    pub(crate) fn is_classic_without(&self, leaving: &SortedSet<MemberId>) -> bool {
         let mut remaining = self.state().members().iter().filter(|(member, _)| !leaving.contains(*member)).peekable();
         remaining.peek().is_some() && remaining.all(|(_, value)| value.classic.is_some())
     }
 
     /// Whether the target assignment is up to date, and all members except `leaving` have reached it.
-    pub(crate) fn is_reconciled_without(&self, leaving: &BTreeSet<MemberId>) -> bool {
+    pub(crate) fn is_reconciled_without(&self, leaving: &SortedSet<MemberId>) -> bool {
         let state = self.state();
         let mut remaining = state.members().keys().filter(|member| !leaving.contains(*member));
         state.group_epoch() == state.target_epoch() && remaining.all(|member| state.is_reconciled(member))
@@ -34,7 +34,7 @@ impl ConsumerGroup {
     /// `None` if a subscription cannot be parsed (`ClassicGroup.fromConsumerGroup`).
     pub(crate) fn converted_members(
         &self,
-        leaving: &BTreeSet<MemberId>,
+        leaving: &SortedSet<MemberId>,
         topics: &dyn Topics,
     ) -> Option<Vec<ConvertedMember>> {
         let remaining = self.state().members().iter().filter(|(member, _)| !leaving.contains(*member));

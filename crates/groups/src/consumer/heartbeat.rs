@@ -13,7 +13,7 @@ use super::state::ReplicatedGroupState;
 use super::{ConsumerGroup, HeartbeatContext, regexes, topics};
 use crate::ids::{InstanceId, MemberEpoch, MemberId, TopicName};
 use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};
-use std::collections::BTreeSet;
+use collections::SortedSet;
 use std::time::Duration;
 
 /// The response to a ConsumerGroupHeartbeat.
@@ -145,7 +145,7 @@ pub(super) fn replace_member(draft: &mut GroupDraft<'_>, before: &MemberId, afte
 #[instrumentation::mutate]
 fn updated(before: Option<&MemberValue>, request: &HeartbeatRequest) -> MemberValue {
     let names = request.topics.as_ref().map(|topics| {
-        let names: BTreeSet<TopicName> = topics.iter().cloned().collect();
+        let names: SortedSet<TopicName> = topics.iter().cloned().collect();
         names.into_iter().collect()
     });
     let regex = match &request.regex {

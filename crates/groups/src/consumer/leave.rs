@@ -8,8 +8,8 @@ use super::timers::MemberTimeout;
 use super::topics::Topics;
 use crate::ids::{InstanceId, MemberEpoch, MemberId};
 use crate::record::{AssignmentEpochs, CurrentAssignmentValue, Record, TopicPartitions};
+use collections::SortedMap;
 use protocol::ids::MonotonicMillis;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The result of processing a group's expired timeouts.
@@ -17,7 +17,7 @@ use std::time::Duration;
 #[must_use]
 pub struct ExpiredMembers {
     /// The removed members, each with the timeout that expired.
-    pub members: BTreeMap<MemberId, MemberTimeout>,
+    pub members: SortedMap<MemberId, MemberTimeout>,
     /// The records to append as one batch and then apply.
     pub records: Vec<Record>,
 }

@@ -6,8 +6,8 @@
 
 use crate::ids::{MemberEpoch, MemberId};
 use crate::record::CurrentAssignmentValue;
+use collections::SortedMap;
 use protocol::ids::{PartitionIndex, TopicId};
-use std::collections::BTreeMap;
 
 /// The current owner of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct PartitionOwner {
 /// The owner of each partition. A partition that is pending revocation stays owned until the member acknowledges the
 /// revocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct PartitionOwners(BTreeMap<(TopicId, PartitionIndex), PartitionOwner>);
+pub(super) struct PartitionOwners(SortedMap<(TopicId, PartitionIndex), PartitionOwner>);
 
 #[instrumentation::mutate]
 impl PartitionOwners {

@@ -18,8 +18,8 @@ use super::request::HeartbeatError;
 use super::state::ReplicatedGroupState;
 use crate::ids::{GroupEpoch, MemberEpoch, MemberId};
 use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberState, TopicPartitions};
+use collections::SortedSet;
 use protocol::ids::TopicId;
-use std::collections::BTreeSet;
 
 /// The inputs of one reconciliation step of a member.
 pub(super) struct Reconciliation<'a> {
@@ -35,7 +35,7 @@ pub(super) struct Reconciliation<'a> {
     pub target: &'a TopicPartitions,
     /// The subscribed topics. Partitions of other topics are not assigned even if they are in the target, and are
     /// revoked if owned.
-    pub subscribed: &'a BTreeSet<TopicId>,
+    pub subscribed: &'a SortedSet<TopicId>,
     /// Whether this request changed the subscription.
     pub subscription_changed: bool,
     /// The partitions that the member reports as owned, if the request includes them.
@@ -190,7 +190,7 @@ mod tests {
     /// Kafka fences a member that reports such a topic, although the member owns nothing of it.
     #[test]
     fn subset_ignores_topic_without_partitions() {
-        let part = TopicPartitions::from([(TopicId(uuid::Uuid::from_u128(1)), BTreeSet::new())]);
+        let part = TopicPartitions::from([(TopicId(uuid::Uuid::from_u128(1)), SortedSet::new())]);
         assert!(is_subset(&part, &TopicPartitions::new()));
     }
 }

@@ -7,7 +7,7 @@ use super::HeartbeatContext;
 use super::draft::GroupDraft;
 use super::request::HeartbeatError;
 use crate::record::{Record, RegularExpressionValue};
-use std::collections::BTreeSet;
+use collections::SortedSet;
 use std::time::Duration;
 
 /// The minimum time between two refreshes, even if topics are created (`REGEX_BATCH_REFRESH_MIN_INTERVAL_MS`).
@@ -45,7 +45,7 @@ pub(super) fn update(draft: &mut GroupDraft<'_>, context: &HeartbeatContext<'_>)
 }
 
 /// The topics of an expression that has not been resolved yet.
-static NO_TOPICS: BTreeSet<crate::ids::TopicName> = BTreeSet::new();
+static NO_TOPICS: SortedSet<crate::ids::TopicName> = SortedSet::new();
 
 /// Whether the resolved expressions must be refreshed.
 #[instrumentation::mutate]

@@ -11,33 +11,33 @@ use crate::record::{
     AssignmentEpochs, ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record,
     RegularExpressionValue, TopicPartitions,
 };
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{PartitionIndex, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of one consumer group that is replicated through `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicatedGroupState {
     id: GroupId,
     group: Option<ConsumerGroupValue>,
-    members: BTreeMap<MemberId, MemberValue>,
-    regexes: BTreeMap<String, RegularExpressionValue>,
+    members: SortedMap<MemberId, MemberValue>,
+    regexes: SortedMap<String, RegularExpressionValue>,
     target_epoch: Option<GroupEpoch>,
-    targets: BTreeMap<MemberId, TopicPartitions>,
-    currents: BTreeMap<MemberId, CurrentAssignmentValue>,
+    targets: SortedMap<MemberId, TopicPartitions>,
+    currents: SortedMap<MemberId, CurrentAssignmentValue>,
     /// The owner of each partition; derived from `currents`.
     owners: PartitionOwners,
     /// The member id for each instance id; derived from `members`.
-    instances: BTreeMap<InstanceId, MemberId>,
+    instances: SortedMap<InstanceId, MemberId>,
     /// For each topic, the number of members that subscribe by name plus the number of regular expressions that resolve
     /// to it; derived from `members` and `regexes`.
-    subscriptions: BTreeMap<TopicName, usize>,
+    subscriptions: SortedMap<TopicName, usize>,
     /// The number of members that subscribe to each regular expression; derived from `members`.
-    regex_members: BTreeMap<String, usize>,
+    regex_members: SortedMap<String, usize>,
 }
 
 /// Increments or decrements a reference count, and removes the key at zero.
 #[instrumentation::mutate]
-fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, increment: bool) {
+fn count<K: Ord + Clone>(counts: &mut SortedMap<K, usize>, key: &K, increment: bool) {
     let count = counts.entry(key.clone()).or_default();
     if increment {
         *count += 1;
@@ -51,7 +51,7 @@ fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, increment: bo
 
 /// Inserts the value, or removes the key if there is none. Returns the previous value.
 #[instrumentation::mutate]
-fn set<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, key: &K, value: Option<&V>) -> Option<V> {
+fn set<K: Ord + Clone, V: Clone>(map: &mut SortedMap<K, V>, key: &K, value: Option<&V>) -> Option<V> {
     match value {
         Some(value) => map.insert(key.clone(), value.clone()),
         None => map.remove(key),
@@ -65,15 +65,15 @@ impl ReplicatedGroupState {
         Self {
             id,
             group: None,
-            members: BTreeMap::new(),
-            regexes: BTreeMap::new(),
+            members: SortedMap::new(),
+            regexes: SortedMap::new(),
             target_epoch: None,
-            targets: BTreeMap::new(),
-            currents: BTreeMap::new(),
+            targets: SortedMap::new(),
+            currents: SortedMap::new(),
             owners: PartitionOwners::default(),
-            instances: BTreeMap::new(),
-            subscriptions: BTreeMap::new(),
-            regex_members: BTreeMap::new(),
+            instances: SortedMap::new(),
+            subscriptions: SortedMap::new(),
+            regex_members: SortedMap::new(),
         }
     }
 
@@ -181,7 +181,7 @@ impl ReplicatedGroupState {
     }
 
     /// Returns the metadata of each member.
-    pub fn members(&self) -> &BTreeMap<MemberId, MemberValue> {
+    pub fn members(&self) -> &SortedMap<MemberId, MemberValue> {
         &self.members
     }
 
@@ -191,12 +191,12 @@ impl ReplicatedGroupState {
     }
 
     /// Returns the target assignment of each member.
-    pub fn targets(&self) -> &BTreeMap<MemberId, TopicPartitions> {
+    pub fn targets(&self) -> &SortedMap<MemberId, TopicPartitions> {
         &self.targets
     }
 
     /// Returns the current assignment of each member.
-    pub fn currents(&self) -> &BTreeMap<MemberId, CurrentAssignmentValue> {
+    pub fn currents(&self) -> &SortedMap<MemberId, CurrentAssignmentValue> {
         &self.currents
     }
 
@@ -237,7 +237,7 @@ impl ReplicatedGroupState {
     }
 
     /// Returns the resolved regular expressions.
-    pub fn regexes(&self) -> &BTreeMap<String, RegularExpressionValue> {
+    pub fn regexes(&self) -> &SortedMap<String, RegularExpressionValue> {
         &self.regexes
     }
 
@@ -267,15 +267,15 @@ impl ReplicatedGroupState {
     pub(super) fn subscribed_ids(
         &self,
         member: &MemberValue,
-        known: &BTreeMap<TopicName, TopicSpec>,
-    ) -> BTreeSet<TopicId> {
+        known: &SortedMap<TopicName, TopicSpec>,
+    ) -> SortedSet<TopicId> {
         let resolved = member.regex.as_ref().and_then(|regex| self.regexes.get(regex));
         let by_regex = resolved.into_iter().flat_map(|resolved| &resolved.topics);
         member.topics.iter().chain(by_regex).filter_map(|name| Some(known.get(name)?.id)).collect()
     }
 
     /// Returns the metadata of the subscribed topics that exist.
-    pub(super) fn known_topics(&self, topics: &dyn Topics) -> BTreeMap<TopicName, TopicSpec> {
+    pub(super) fn known_topics(&self, topics: &dyn Topics) -> SortedMap<TopicName, TopicSpec> {
         super::topics::existing(topics, self.subscribed_topics())
     }
 }

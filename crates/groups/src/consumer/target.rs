@@ -6,7 +6,7 @@ use super::topics::Topics;
 use crate::assignors::{Assignor, GroupSpec, MemberSpec};
 use crate::ids::MemberId;
 use crate::record::TopicPartitions;
-use std::collections::BTreeMap;
+use collections::SortedMap;
 
 /// Returns the assignor that most members prefer (`computePreferredServerAssignor`). A tie goes to the first in the
 /// configuration; in Kafka the result of a tie is unspecified.
@@ -25,7 +25,7 @@ pub(super) fn changed_targets(
     state: &ReplicatedGroupState,
     topics: &dyn Topics,
     config: &ConsumerGroupConfig,
-) -> BTreeMap<MemberId, TopicPartitions> {
+) -> SortedMap<MemberId, TopicPartitions> {
     let known = state.known_topics(topics);
     let spec = |member: &MemberId| {
         let value = &state.members()[member];

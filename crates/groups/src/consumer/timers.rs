@@ -4,8 +4,8 @@
 //! Deadlines are not persisted: loading a group restarts every member's timeouts.
 
 use crate::ids::MemberId;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::MonotonicMillis;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The timeout whose expiration fences a member.
@@ -60,9 +60,9 @@ fn at(now: MonotonicMillis, timeout: Duration) -> MonotonicMillis {
 /// The deadlines of all members of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberTimers {
-    members: BTreeMap<MemberId, Deadlines>,
+    members: SortedMap<MemberId, Deadlines>,
     /// The members ordered by their earliest deadline, so that finding the next one is cheap.
-    queue: BTreeSet<(MonotonicMillis, MemberId)>,
+    queue: SortedSet<(MonotonicMillis, MemberId)>,
 }
 
 #[instrumentation::mutate]
@@ -134,7 +134,7 @@ impl MemberTimers {
     }
 
     /// Returns the members with an expired timeout. The session timeout takes precedence if several have expired.
-    pub fn expired(&self, now: MonotonicMillis) -> BTreeMap<MemberId, MemberTimeout> {
+    pub fn expired(&self, now: MonotonicMillis) -> SortedMap<MemberId, MemberTimeout> {
         let due = self.queue.iter().take_while(|(deadline, _)| *deadline <= now);
         due.map(|(_, member)| {
             let deadlines = &self.members[member];

@@ -1,11 +1,9 @@
 //! Pure. The group coordinator's view of topic metadata.
 
 use crate::ids::TopicName;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{MetadataOffset, TopicId};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    hash::Hasher,
-};
+use std::hash::Hasher;
 
 /// The metadata of a topic that an assignment depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +31,7 @@ pub trait Topics {
     fn name(&self, id: TopicId) -> Option<TopicName>;
 
     /// Returns the topics whose entire name matches, and that the client may describe (`TopicRegexResolver`).
-    fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex>;
+    fn matching(&self, regex: &str) -> Result<SortedSet<TopicName>, InvalidRegex>;
 
     /// Returns the metadata offset of this snapshot.
     fn version(&self) -> MetadataOffset;
@@ -47,7 +45,7 @@ pub trait Topics {
 pub(super) fn existing<'a>(
     topics: &dyn Topics,
     names: impl IntoIterator<Item = &'a TopicName>,
-) -> BTreeMap<TopicName, TopicSpec> {
+) -> SortedMap<TopicName, TopicSpec> {
     names.into_iter().filter_map(|name| Some((name.clone(), topics.topic(name)?))).collect()
 }
 
@@ -57,7 +55,7 @@ pub(super) fn existing<'a>(
 /// Kafka's. It is FNV-1a over names, ids and partition counts, and is stable across platforms and releases. Unlike
 /// Kafka it omits racks, which no assignor uses. A group whose records Kafka wrote is merely reassigned once.
 #[instrumentation::mutate]
-pub(super) fn metadata_hash(topics: &BTreeMap<TopicName, TopicSpec>) -> i64 {
+pub(super) fn metadata_hash(topics: &SortedMap<TopicName, TopicSpec>) -> i64 {
     if topics.is_empty() {
         return 0;
     }

@@ -8,7 +8,7 @@ use crate::record::{
     AssignmentEpochs, ClassicMemberMetadata, ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue,
     Record, TopicPartitions,
 };
-use std::collections::BTreeSet;
+use collections::SortedSet;
 
 /// Rejection reason: a subscription or assignment cannot be parsed.
 const MALFORMED: &str = "the embedded consumer protocol is malformed";
@@ -42,7 +42,7 @@ pub(crate) fn upgrade_records(
     topics: &dyn Topics,
 ) -> Result<Vec<Record>, &'static str> {
     let (mut values, mut targets, mut currents) = (Vec::new(), Vec::new(), Vec::new());
-    let mut taken = BTreeSet::new();
+    let mut taken = SortedSet::new();
     let mut parsed = Vec::new();
     for converted in members {
         let (value, owned) = value(converted, topics)?;
@@ -57,7 +57,7 @@ pub(crate) fn upgrade_records(
     for (converted, value, mut assigned, owned) in parsed {
         for (topic, partitions) in owned {
             let free = partitions.into_iter().filter(|partition| taken.insert((topic, *partition)));
-            let free: BTreeSet<_> = free.collect();
+            let free: SortedSet<_> = free.collect();
             if !free.is_empty() {
                 assigned.entry(topic).or_default().extend(free);
             }

@@ -1,25 +1,25 @@
 //! Pure. A map by group, topic and partition: the key of an offset record.
 
 use crate::ids::{GroupId, TopicName};
+use collections::SortedMap;
 use protocol::ids::PartitionIndex;
-use std::collections::BTreeMap;
 
 /// The values of one group.
-pub(super) type TopicMap<V> = BTreeMap<TopicName, BTreeMap<PartitionIndex, V>>;
+pub(super) type TopicMap<V> = SortedMap<TopicName, SortedMap<PartitionIndex, V>>;
 
 /// A value for each partition of each group. No group or topic in it is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct OffsetMap<V>(BTreeMap<GroupId, TopicMap<V>>);
+pub(super) struct OffsetMap<V>(SortedMap<GroupId, TopicMap<V>>);
 
 impl<V> Default for OffsetMap<V> {
     fn default() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 }
 
 #[instrumentation::mutate]
 impl<V> OffsetMap<V> {
-    pub(super) fn groups(&self) -> &BTreeMap<GroupId, TopicMap<V>> {
+    pub(super) fn groups(&self) -> &SortedMap<GroupId, TopicMap<V>> {
         &self.0
     }
 

@@ -12,24 +12,24 @@ use crate::{
     ids::{GroupId, TopicName},
     record::CommittedOffset,
 };
+use collections::SortedMap;
 use protocol::{
     ids::{PartitionIndex, ProducerId},
     transaction::TransactionResult,
 };
-use std::collections::BTreeMap;
 
 /// The order of a transactional record among all others of the log.
 type Position = u64;
 
 /// The pending offsets with one key, in log order: at most one for each producer.
-type Candidates = BTreeMap<Position, (ProducerId, CommittedOffset)>;
+type Candidates = SortedMap<Position, (ProducerId, CommittedOffset)>;
 
 /// The pending offsets of all groups of one `__consumer_offsets` partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PendingOffsets {
     by_key: OffsetMap<Candidates>,
     /// The same offsets by transaction.
-    by_producer: BTreeMap<ProducerId, BTreeMap<OffsetKey, Position>>,
+    by_producer: SortedMap<ProducerId, SortedMap<OffsetKey, Position>>,
     last_position: Position,
 }
 

@@ -14,8 +14,8 @@ use crate::{
     migration::ConvertedMember,
     record::Record,
 };
+use collections::SortedSet;
 use protocol::error_code::ErrorCode;
-use std::collections::BTreeSet;
 use uuid::Uuid;
 
 /// The consumer group that replaces a classic group, and the records that create it.
@@ -130,7 +130,7 @@ impl GroupShard {
     pub(super) fn fence(
         &mut self,
         id: &GroupId,
-        departing: &BTreeSet<MemberId>,
+        departing: &SortedSet<MemberId>,
         removed: Vec<Record>,
         topics: &dyn Topics,
         clock: CoordinatorTime,
@@ -171,7 +171,7 @@ impl GroupShard {
         let joining = &joined.session.as_ref()?.member;
         let existing = self.groups.get(id).and_then(Group::consumer)?;
         let replaced = existing.state().static_member(request.instance.as_ref()?)?.clone();
-        let others = BTreeSet::from([replaced.clone()]);
+        let others = SortedSet::from([replaced.clone()]);
         let (previous, all) = (&existing.state().members()[&replaced], existing.state().members().len());
         let is_last = previous.classic.is_none() && (all == 1 || existing.is_classic_without(&others));
         if !is_last || !self.may_downgrade(all) {

@@ -12,7 +12,7 @@ use crate::{
     ids::{GroupId, MemberEpoch},
     record::Record,
 };
-use std::collections::BTreeSet;
+use collections::SortedSet;
 use uuid::Uuid;
 
 #[instrumentation::mutate]
@@ -74,7 +74,7 @@ impl GroupShard {
         effects.records.extend(upgrade.into_iter().flat_map(|upgrade| upgrade.records));
         self.pending_refresh = result.session.map(|session| (group.clone(), session));
         if request.member_epoch == MemberEpoch::LEAVE {
-            let departing = BTreeSet::from([request.member.clone()]);
+            let departing = SortedSet::from([request.member.clone()]);
             effects.extend(self.fence(group, &departing, result.records, topics, clock));
         } else {
             effects.records.extend(result.records);

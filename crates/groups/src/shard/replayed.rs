@@ -8,8 +8,8 @@ use crate::{
     offsets::GroupOffsets,
     record::{ClassicGroupValue, CommittedOffset},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{PartitionIndex, ProducerId};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The pending offsets of one group: for each partition, the offsets with their producers in log order.
 type GroupPendingOffsets = Vec<(TopicName, PartitionIndex, Vec<(ProducerId, CommittedOffset)>)>;
@@ -18,9 +18,9 @@ type GroupPendingOffsets = Vec<(TopicName, PartitionIndex, Vec<(ProducerId, Comm
 /// [`GroupShard::replayed_state`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplayedState {
-    classic: BTreeMap<GroupId, ClassicGroupValue>,
-    consumer: BTreeMap<GroupId, ReplicatedGroupState>,
-    offsets: BTreeMap<GroupId, (Option<GroupOffsets>, GroupPendingOffsets)>,
+    classic: SortedMap<GroupId, ClassicGroupValue>,
+    consumer: SortedMap<GroupId, ReplicatedGroupState>,
+    offsets: SortedMap<GroupId, (Option<GroupOffsets>, GroupPendingOffsets)>,
 }
 
 /// The replayed state of one group, for comparison and reporting.
@@ -50,7 +50,7 @@ impl ReplayedState {
     /// Describes the first group that differs between the two replays, with its state in each; `None` if they are
     /// equal.
     pub fn difference(&self, other: &Self) -> Option<String> {
-        let groups: BTreeSet<&GroupId> = self.groups().chain(other.groups()).collect();
+        let groups: SortedSet<&GroupId> = self.groups().chain(other.groups()).collect();
         let differs = |group: &&GroupId| self.view(group) != other.view(group);
         let group = groups.into_iter().find(differs)?;
         Some(format!("{group} is {:?} in this replay and {:?} in the other", self.view(group), other.view(group)))

@@ -170,8 +170,8 @@ impl Topics for Orders {
         (id == ORDERS).then(|| "orders".into())
     }
 
-    fn matching(&self, _regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
-        Ok(BTreeSet::new())
+    fn matching(&self, _regex: &str) -> Result<SortedSet<TopicName>, InvalidRegex> {
+        Ok(SortedSet::new())
     }
 
     fn version(&self) -> MetadataOffset {
@@ -428,7 +428,7 @@ impl Topics for Recreated {
         (id == TopicId(Uuid::max())).then(|| "orders".into())
     }
 
-    fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
+    fn matching(&self, regex: &str) -> Result<SortedSet<TopicName>, InvalidRegex> {
         Orders.matching(regex)
     }
 
@@ -445,7 +445,7 @@ impl Topics for Recreated {
 fn consumer_group_is_reassigned_when_subscribed_topic_changes() {
     let mut shard = shard();
     assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
-    shard.on_topics_changed(&BTreeSet::from(["orders".into()]));
+    shard.on_topics_changed(&SortedSet::from(["orders".into()]));
     let (_, effects) = shard.consumer_heartbeat(&"g".into(), &heartbeat("m", 1), &Recreated, Uuid::nil(), clock(1));
     let is_new_target =
         |record: &Record| matches!(record, Record::TargetEpoch { value: Some(epoch), .. } if epoch.0 == 2);

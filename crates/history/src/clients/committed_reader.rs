@@ -3,9 +3,10 @@
 use super::{emit_polled, emit_transaction, on_poll_error};
 use crate::event::{ClientEvent, TransactionAction};
 use client::{Consumer, ConsumerOptions, PartitionName, cluster::Cluster, consumer::IsolationLevel};
+use collections::SortedMap;
 use protocol::ids::Offset;
 use runtime::time;
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -43,7 +44,7 @@ impl CommittedReader {
     /// Names a partition that is not read to its end, once no position has advanced for `stall_timeout`.
     pub async fn final_read(
         cluster: &Cluster,
-        ends: BTreeMap<PartitionName, Offset>,
+        ends: SortedMap<PartitionName, Offset>,
         stall_timeout: Duration,
     ) -> Result<(), String> {
         let partitions: Vec<PartitionName> = ends.keys().cloned().collect();

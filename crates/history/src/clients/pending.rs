@@ -1,11 +1,12 @@
 //! The in-flight operations of a client process, whose outcome a kill leaves unknown.
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, RecordTag};
+use collections::SortedMap;
 use runtime::{
     observe,
     sync::{Lock, LockRank},
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// The operations of a client that have not completed yet.
 #[derive(Clone)]
@@ -13,7 +14,7 @@ pub struct PendingOperations(Arc<Lock<Pending>>);
 
 #[derive(Default)]
 struct Pending {
-    sent: BTreeMap<RecordTag, NamedPartition>,
+    sent: SortedMap<RecordTag, NamedPartition>,
     member: Option<GroupMember>,
 }
 

@@ -13,9 +13,10 @@ use client::{
     Consumer, ConsumerError, ConsumerOptions, ConsumerRecord, GroupOptions, OffsetAndMetadata, PartitionName,
     consumer::{IsolationLevel, OffsetResetStrategy},
 };
+use collections::SortedMap;
 use protocol::ids::Offset;
 use runtime::{rand, sync::Shutdown, time};
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{ops::Range, time::Duration};
 
 /// How long a member stays in the group while there are faults, in milliseconds.
 const LIFETIME_MS: Range<u64> = 3_000..30_000;
@@ -58,7 +59,7 @@ struct PipelineMember {
     producer: TransactionalProducer,
     reader: u32,
     /// The end offsets of the complete input.
-    ends: Option<BTreeMap<PartitionName, Offset>>,
+    ends: Option<SortedMap<PartitionName, Offset>>,
     options: PipelineOptions,
 }
 
@@ -75,7 +76,7 @@ impl PipelineMember {
         let consumer = Consumer::new(self.producer.cluster.clone(), options);
         consumer.subscribe([self.options.input.0.as_str()]).expect("the consumer has a group");
         let leaves_at = time::now() + Duration::from_millis(rand::range(LIFETIME_MS));
-        let (mut committed, mut is_done) = (BTreeMap::new(), false);
+        let (mut committed, mut is_done) = (SortedMap::new(), false);
         while !is_done && (time::now() < leaves_at || self.producer.healed.is_requested()) {
             // The consumer cannot start while a predecessor's offsets are pending.
             self.producer.init().await;
@@ -86,7 +87,7 @@ impl PipelineMember {
                     let positions = consumer.consumed();
                     if !records.is_empty() || positions.iter().any(|(tp, at)| committed.get(tp) != Some(at)) {
                         let is_committed = self.process(&consumer, &records, positions.clone()).await;
-                        committed = if is_committed { positions } else { BTreeMap::new() };
+                        committed = if is_committed { positions } else { SortedMap::new() };
                     }
                     if records.len() < self.options.records_max {
                         time::sleep_until(next_poll).await;
@@ -109,7 +110,7 @@ impl PipelineMember {
         &mut self,
         consumer: &Consumer,
         records: &[ConsumerRecord],
-        positions: BTreeMap<PartitionName, OffsetAndMetadata>,
+        positions: SortedMap<PartitionName, OffsetAndMetadata>,
     ) -> bool {
         let group = consumer.group_metadata().expect("the consumer has a group");
         let partitions = positions.keys().cloned().collect();

@@ -7,17 +7,14 @@
 use super::{CommittedReader, TransactionalProducer, chance, fetch_offsets, partitions_of, pick, stop_within};
 use crate::event::TransactionAction;
 use client::{Consumer, ConsumerOptions, GroupOptions, OffsetAndMetadata, PartitionName};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::{
     rand,
     sync::Shutdown,
     time::{self, Instant},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 const PARTITIONS_MAX: u64 = 4;
 /// The percentage of transactions without records.
@@ -181,13 +178,13 @@ impl PrivateGroup {
         }
     }
 
-    fn next_offsets(&mut self) -> BTreeMap<PartitionName, OffsetAndMetadata> {
+    fn next_offsets(&mut self) -> SortedMap<PartitionName, OffsetAndMetadata> {
         self.offset = self.offset.plus(1);
         let next = OffsetAndMetadata { offset: self.offset, leader_epoch: None, metadata: String::new() };
         [(self.partition.clone(), next)].into()
     }
 
     async fn fetch(&self, client: u32, timeout: Duration) {
-        fetch_offsets(client, (&self.consumer, &self.id), &BTreeSet::from([self.partition.clone()]), timeout).await;
+        fetch_offsets(client, (&self.consumer, &self.id), &SortedSet::from([self.partition.clone()]), timeout).await;
     }
 }

@@ -7,8 +7,9 @@ use client::{
     ConsumerGroupMetadata, OffsetAndMetadata, PartitionName, Producer, ProducerOptions, TransactionError,
     cluster::Cluster, producer::FutureRecordMetadata,
 };
+use collections::SortedMap;
 use runtime::{observe, rand, sync::Shutdown, time};
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{ops::Range, time::Duration};
 
 /// The delay before a failed producer is replaced, in milliseconds. It lets a rival with the same id commit something.
 const RESTART_DELAY_MS: Range<u64> = 100..2_000;
@@ -148,7 +149,7 @@ impl TransactionalProducer {
     /// Adds offsets to the transaction, with its name as their metadata.
     pub(super) async fn send_offsets(
         &mut self,
-        mut offsets: BTreeMap<PartitionName, OffsetAndMetadata>,
+        mut offsets: SortedMap<PartitionName, OffsetAndMetadata>,
         group: &ConsumerGroupMetadata,
     ) {
         let Some(producer) = self.usable() else { return };

@@ -1,9 +1,9 @@
 //! Client history of consumer group members: assignments, revocations, offset commits and offset fetches.
 
 use super::PartitionName;
+use collections::SortedMap;
 use protocol::ids::Offset;
 use runtime::observe::{Digest, Event};
-use std::collections::BTreeMap;
 
 /// A committed offset and its metadata string.
 pub type CommitValue = (Offset, String);
@@ -76,7 +76,7 @@ pub enum MemberAction {
         /// The member's current generation or member epoch.
         generation: i32,
         /// The offsets to commit.
-        offsets: BTreeMap<PartitionName, CommitValue>,
+        offsets: SortedMap<PartitionName, CommitValue>,
     },
     /// The offset commit succeeded.
     CommitAcknowledged {
@@ -97,7 +97,7 @@ pub enum MemberAction {
         /// The attempt number from `FetchInvoked`.
         attempt: u64,
         /// The committed offsets. A partition without a committed offset is absent.
-        offsets: BTreeMap<PartitionName, CommitValue>,
+        offsets: SortedMap<PartitionName, CommitValue>,
     },
     /// The coordinator rejected the member, although no other member uses its `group.instance.id`.
     Rejected {

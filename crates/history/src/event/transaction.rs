@@ -3,12 +3,13 @@
 
 use super::{CommitValue, PartitionName};
 use client::{TransactionError, UnansweredRequests};
+use collections::SortedMap;
 use protocol::{
     ids::Offset,
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
 use runtime::observe::{Digest, Event};
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
 /// Identifies a transaction as the application sees it: everything between one begin and the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,14 +74,14 @@ pub enum TransactionAction {
         /// The group that the offsets belong to.
         group: Arc<str>,
         /// The offsets, whose metadata is the name of the transaction.
-        offsets: BTreeMap<PartitionName, Offset>,
+        offsets: SortedMap<PartitionName, Offset>,
     },
     /// An ordinary offset commit succeeded, which the client sent while the transaction's offsets were pending.
     OffsetsOverwritten {
         /// The group that the offsets belong to.
         group: Arc<str>,
         /// The offsets, which are higher than those of the transaction.
-        offsets: BTreeMap<PartitionName, Offset>,
+        offsets: SortedMap<PartitionName, Offset>,
     },
     /// The producer is about to commit. The outcome is unknown until `Committed` or `CommitRejected` follows.
     CommitInvoked,
@@ -118,14 +119,14 @@ pub enum TransactionAction {
     /// The offset fetch succeeded.
     OffsetsFetched {
         /// The result for each requested partition.
-        offsets: BTreeMap<PartitionName, Option<CommitValue>>,
+        offsets: SortedMap<PartitionName, Option<CommitValue>>,
     },
     /// The producers of a pipeline's input have stopped.
     InputEnded {
         /// The pipeline's group.
         group: Arc<str>,
         /// The offsets up to which the group must process its input.
-        ends: BTreeMap<PartitionName, Offset>,
+        ends: SortedMap<PartitionName, Offset>,
     },
     /// All producers have stopped, and a `read_committed` consumer has since read every partition to its end.
     FinalReadCompleted,

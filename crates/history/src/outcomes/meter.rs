@@ -4,8 +4,8 @@ use super::{Outcomes, reads::ConsumerReads};
 use crate::event::{
     ClientEvent, MemberEvent, NamedPartition, PartitionName, RecordKey, RecordTag, TransactionAction, TransactionEvent,
 };
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{Offset, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// How the brokers may remove the records of a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -118,22 +118,22 @@ pub(super) struct FinalPartition {
 /// Collects the client history of a run.
 #[derive(Clone, Debug, Default)]
 pub struct OutcomeMeter {
-    records: BTreeMap<RecordTag, MeasuredRecord>,
+    records: SortedMap<RecordTag, MeasuredRecord>,
     /// The records of each transactional producer's open transaction.
-    transactions: BTreeMap<u32, Vec<RecordTag>>,
+    transactions: SortedMap<u32, Vec<RecordTag>>,
     /// The producer of each pipeline member, by the id of its consumer.
-    pipelines: BTreeMap<u32, u32>,
+    pipelines: SortedMap<u32, u32>,
     /// The input for which each pipeline member sends its next record.
-    inputs: BTreeMap<u32, (Offset, RecordTag)>,
+    inputs: SortedMap<u32, (Offset, RecordTag)>,
     /// Since when each transactional producer has waited for its coordinator.
-    coordinator_waits: BTreeMap<u32, u64>,
-    waiting: BTreeMap<(u32, PartitionName), Waiting>,
+    coordinator_waits: SortedMap<u32, u64>,
+    waiting: SortedMap<(u32, PartitionName), Waiting>,
     write_outage: Option<Outage>,
     failed: u64,
     last_send_at: u64,
     last_event_at: u64,
     reads: ConsumerReads,
-    log: BTreeMap<PartitionName, FinalPartition>,
+    log: SortedMap<PartitionName, FinalPartition>,
 }
 
 impl OutcomeMeter {
@@ -309,10 +309,10 @@ impl OutcomeMeter {
     }
 
     /// Finds the duplicated and the reordered records. Returns all records that the final read found.
-    fn check_order(&self, all: &mut Measurements) -> BTreeSet<RecordTag> {
-        let (mut seen, mut processed) = (BTreeSet::new(), BTreeSet::new());
+    fn check_order(&self, all: &mut Measurements) -> SortedSet<RecordTag> {
+        let (mut seen, mut processed) = (SortedSet::new(), SortedSet::new());
         for partition in self.log.values() {
-            let mut latest: BTreeMap<u32, u64> = BTreeMap::new();
+            let mut latest: SortedMap<u32, u64> = SortedMap::new();
             for (_, tag) in &partition.records {
                 let latest = latest.entry(tag.writer).or_default();
                 let input = self.records.get(tag).and_then(|record| record.promised_at.and(record.input));
@@ -330,13 +330,13 @@ impl OutcomeMeter {
     /// Finds the lost records. Returns those that are stored, but that the final read did not reach.
     fn find_lost(
         &self,
-        in_log: &BTreeSet<RecordTag>,
+        in_log: &SortedSet<RecordTag>,
         final_log: &FinalLog<'_>,
         all: &mut Measurements,
-    ) -> BTreeSet<RecordTag> {
-        let (mut unread, nothing) = (BTreeSet::new(), FinalPartition::default());
+    ) -> SortedSet<RecordTag> {
+        let (mut unread, nothing) = (SortedSet::new(), FinalPartition::default());
         let (overwritten_below, owners) = (self.overwritten_below(), self.offset_owners());
-        let mut first_kept: BTreeMap<(u32, PartitionName), u64> = BTreeMap::new();
+        let mut first_kept: SortedMap<(u32, PartitionName), u64> = SortedMap::new();
         for record in in_log.iter().filter_map(|tag| self.records.get(tag)) {
             first_kept.entry((record.tag.writer, record.partition.name())).or_insert(record.tag.operation);
         }
@@ -375,25 +375,25 @@ impl OutcomeMeter {
     }
 
     /// Returns the record that has each acknowledged offset: the one in the log, or else the last one acknowledged.
-    fn offset_owners(&self) -> BTreeMap<(&NamedPartition, Offset), RecordTag> {
+    fn offset_owners(&self) -> SortedMap<(&NamedPartition, Offset), RecordTag> {
         let mut acknowledged: Vec<&MeasuredRecord> = self.records.values().collect();
         acknowledged.sort_by_key(|record| record.acknowledged_at);
         let acknowledged = acknowledged.into_iter().filter_map(|record| Some((record, record.offset?)));
         let in_log = self.log.values().flat_map(|partition| &partition.records);
         let in_log = in_log.filter_map(|(offset, tag)| Some((self.records.get(tag)?, *offset)));
-        let mut owners = BTreeMap::new();
+        let mut owners = SortedMap::new();
         owners.extend(acknowledged.chain(in_log).map(|(record, offset)| ((&record.partition, offset), record.tag)));
         owners
     }
 
     /// Returns, for each key, the offset below which compaction may remove its records: that of its last record in the
     /// log, or of its last tombstone, which may itself be gone.
-    fn overwritten_below(&self) -> BTreeMap<(PartitionName, u32), Offset> {
+    fn overwritten_below(&self) -> SortedMap<(PartitionName, u32), Offset> {
         let in_log = self.log.values().flat_map(|partition| &partition.records);
         let in_log = in_log.filter_map(|(offset, tag)| Some((self.records.get(tag)?, *offset)));
         let tombstones = self.records.values().filter(|record| record.key.is_some_and(|key| key.is_tombstone));
         let tombstones = tombstones.map(|record| (record, record.offset.unwrap_or(Offset(i64::MAX))));
-        let mut below = BTreeMap::new();
+        let mut below = SortedMap::new();
         for (record, offset) in in_log.chain(tombstones) {
             let Some(key) = record.key else { continue };
             let highest = below.entry((record.partition.name(), key.key)).or_insert(offset);

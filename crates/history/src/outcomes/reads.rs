@@ -2,8 +2,8 @@
 
 use super::meter::{FinalPartition, MeasuredRecord, Outage};
 use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::Offset;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A group, or a consumer without one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,8 +17,8 @@ enum Application {
 struct PartitionReads {
     /// The time and the tag of each record when the application first received it.
     first_polls: Vec<(u64, RecordTag)>,
-    tags: BTreeSet<RecordTag>,
-    copies: BTreeSet<(Offset, RecordTag)>,
+    tags: SortedSet<RecordTag>,
+    copies: SortedSet<(Offset, RecordTag)>,
     /// The highest offset that the application has read past or committed.
     passed: Offset,
 }
@@ -27,11 +27,11 @@ struct PartitionReads {
 #[derive(Clone, Debug, Default)]
 pub(super) struct ConsumerReads {
     /// The group of each member.
-    groups: BTreeMap<u32, String>,
-    committed_readers: BTreeSet<u32>,
+    groups: SortedMap<u32, String>,
+    committed_readers: SortedSet<u32>,
     /// The first reader id of each consumer without a group that has restarted, by its later ids.
-    first_readers: BTreeMap<u32, u32>,
-    partitions: BTreeMap<(Application, PartitionName), PartitionReads>,
+    first_readers: SortedMap<u32, u32>,
+    partitions: SortedMap<(Application, PartitionName), PartitionReads>,
     pub reprocessed: u64,
 }
 
@@ -83,7 +83,7 @@ impl ConsumerReads {
 
     /// Returns the time at which any application first received each record, in ascending order.
     pub fn consumed_at(&self) -> Vec<u64> {
-        let mut first: BTreeMap<RecordTag, u64> = BTreeMap::new();
+        let mut first: SortedMap<RecordTag, u64> = SortedMap::new();
         for (at, tag) in self.partitions.values().flat_map(|reads| &reads.first_polls) {
             let known = first.entry(*tag).or_insert(*at);
             *known = (*known).min(*at);
@@ -97,15 +97,15 @@ impl ConsumerReads {
     /// nothing to a transaction that is not known to have committed.
     pub fn skipped(
         &self,
-        log: &BTreeMap<PartitionName, FinalPartition>,
-        records: &BTreeMap<RecordTag, MeasuredRecord>,
+        log: &SortedMap<PartitionName, FinalPartition>,
+        records: &SortedMap<RecordTag, MeasuredRecord>,
     ) -> Vec<MeasuredRecord> {
         let mut skipped = Vec::new();
         for ((application, partition), reads) in &self.partitions {
             let (Application::Group(group), Some(found)) = (application, log.get(partition)) else { continue };
             let reads_committed = self.committed_readers.iter().any(|reader| self.groups.get(reader) == Some(group));
             let passed = found.records.iter().filter(|(offset, _)| *offset < reads.passed);
-            let missed: BTreeSet<&RecordTag> =
+            let missed: SortedSet<&RecordTag> =
                 passed.map(|(_, tag)| tag).filter(|tag| !reads.tags.contains(tag)).collect();
             let is_owed = |record: &&MeasuredRecord| {
                 !(reads_committed && record.is_transactional && record.promised_at.is_none())
@@ -118,11 +118,11 @@ impl ConsumerReads {
     /// Returns the longest wait for a record. One that an application never reached counts until `end`.
     pub fn longest_outage(
         &self,
-        records: &BTreeMap<RecordTag, MeasuredRecord>,
+        records: &SortedMap<RecordTag, MeasuredRecord>,
         is_readable: &dyn Fn(&RecordTag) -> bool,
         end: u64,
     ) -> Option<Outage> {
-        let mut readable: BTreeMap<PartitionName, Vec<&MeasuredRecord>> = BTreeMap::new();
+        let mut readable: SortedMap<PartitionName, Vec<&MeasuredRecord>> = SortedMap::new();
         for record in records.values().filter(|record| is_readable(&record.tag)) {
             readable.entry(record.partition.name()).or_default().push(record);
         }

@@ -3,7 +3,8 @@
 
 use super::{AnomalyKind, TransactionHistory};
 use crate::event::TransactionName;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use collections::{SortedMap, SortedSet};
+use std::collections::VecDeque;
 
 impl TransactionHistory {
     /// Reports one cycle, if there is any: the shortest through the first transaction that is found on a cycle.
@@ -23,7 +24,7 @@ impl TransactionHistory {
 
     /// Searches depth first for an edge that leads back to the current path.
     fn find_on_cycle(&self) -> Option<TransactionName> {
-        let (mut visited, mut on_path) = (BTreeSet::new(), BTreeSet::new());
+        let (mut visited, mut on_path) = (SortedSet::new(), SortedSet::new());
         for root in self.transactions.keys().copied() {
             if !visited.insert(root) {
                 continue;
@@ -50,7 +51,7 @@ impl TransactionHistory {
 
     /// Searches breadth first for the way from `start` back to itself.
     fn shortest_cycle(&self, start: TransactionName) -> Option<Vec<TransactionName>> {
-        let (mut reached_from, mut queue) = (BTreeMap::new(), VecDeque::from([start]));
+        let (mut reached_from, mut queue) = (SortedMap::new(), VecDeque::from([start]));
         while let Some(name) = queue.pop_front() {
             for source in self.sources(name) {
                 if source == start {

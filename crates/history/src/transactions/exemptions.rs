@@ -7,8 +7,8 @@
 use super::{Outcome, TransactionHistory};
 use crate::event::TransactionName;
 use client::UnansweredRequests;
+use collections::{SortedMap, SortedSet};
 use protocol::transaction::{ProducerIdAndEpoch, TransactionVersion};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The unanswered requests that can affect one transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,10 +45,10 @@ struct EpochRequests {
 
 #[derive(Default)]
 pub(super) struct Exemptions {
-    epochs: BTreeMap<u32, EpochRequests>,
+    epochs: SortedMap<u32, EpochRequests>,
     /// For each producer epoch, the unanswered EndTxn requests that have not excused a transaction yet.
-    unused: BTreeMap<ProducerIdAndEpoch, u32>,
-    exempted: BTreeSet<TransactionName>,
+    unused: SortedMap<ProducerIdAndEpoch, u32>,
+    exempted: SortedSet<TransactionName>,
 }
 
 impl Exemptions {

@@ -6,12 +6,9 @@
 
 use super::{AnomalyKind, IsRemoved, Ordinal, Outcome, TransactionHistory};
 use crate::event::{CommitValue, NamedPartition, PartitionName, TransactionName};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{Offset, ProducerId, TopicId};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-    sync::Arc,
-};
+use std::{ops::Range, sync::Arc};
 
 /// One partition of one group.
 #[derive(Clone, Copy, Default)]
@@ -24,7 +21,7 @@ struct GroupOffset {
     processed_below: Offset,
 }
 
-type GroupOffsets = BTreeMap<PartitionName, GroupOffset>;
+type GroupOffsets = SortedMap<PartitionName, GroupOffset>;
 
 /// The input runs of one pipeline in one partition.
 #[derive(Default)]
@@ -37,13 +34,13 @@ struct PartitionInput {
 
 #[derive(Default)]
 pub(super) struct Groups {
-    offsets: BTreeMap<Arc<str>, GroupOffsets>,
+    offsets: SortedMap<Arc<str>, GroupOffsets>,
     /// When the coordinator deleted each offset.
-    deletions: BTreeMap<(Arc<str>, PartitionName), Vec<Ordinal>>,
+    deletions: SortedMap<(Arc<str>, PartitionName), Vec<Ordinal>>,
     /// The group of each client that consumes as a member.
-    members: BTreeMap<u32, Arc<str>>,
+    members: SortedMap<u32, Arc<str>>,
     /// The group of each client's pending offset fetch, and its offsets when the fetch was invoked.
-    fetches: BTreeMap<u32, (Arc<str>, GroupOffsets)>,
+    fetches: SortedMap<u32, (Arc<str>, GroupOffsets)>,
 }
 
 impl Groups {
@@ -63,7 +60,7 @@ impl Groups {
     pub(super) fn advance(
         &mut self,
         group: &Arc<str>,
-        offsets: &BTreeMap<PartitionName, Offset>,
+        offsets: &SortedMap<PartitionName, Offset>,
         (name, since): (TransactionName, Ordinal),
     ) {
         for (tp, offset) in offsets {
@@ -87,19 +84,19 @@ impl TransactionHistory {
     }
 
     /// Returns the producer ids of the transactions of a group's members.
-    pub fn producers_in(&self, group: &str) -> BTreeSet<ProducerId> {
+    pub fn producers_in(&self, group: &str) -> SortedSet<ProducerId> {
         let is_member =
             |name: &TransactionName| self.groups.members.get(&name.client).is_some_and(|own| **own == *group);
         self.transactions.iter().filter(|(name, _)| is_member(name)).map(|(_, own)| own.producer.id).collect()
     }
 
-    pub(super) fn overwritten(&mut self, client: u32, group: &Arc<str>, offsets: &BTreeMap<PartitionName, Offset>) {
+    pub(super) fn overwritten(&mut self, client: u32, group: &Arc<str>, offsets: &SortedMap<PartitionName, Offset>) {
         if let Some(name) = self.current.get(&client) {
             self.groups.advance(group, offsets, (*name, self.transactions[name].began_at));
         }
     }
 
-    pub(super) fn input_ended(&mut self, group: &Arc<str>, ends: &BTreeMap<PartitionName, Offset>) {
+    pub(super) fn input_ended(&mut self, group: &Arc<str>, ends: &SortedMap<PartitionName, Offset>) {
         for (tp, end) in ends {
             let known = self.groups.entry(group, tp);
             known.processed_below = known.processed_below.max(*end);
@@ -111,7 +108,7 @@ impl TransactionHistory {
         self.groups.fetches.insert(client, (group.clone(), known));
     }
 
-    pub(super) fn offsets_fetched(&mut self, client: u32, offsets: &BTreeMap<PartitionName, Option<CommitValue>>) {
+    pub(super) fn offsets_fetched(&mut self, client: u32, offsets: &SortedMap<PartitionName, Option<CommitValue>>) {
         let Some((group, before)) = self.groups.fetches.remove(&client) else { return };
         for (tp, fetched) in offsets {
             let offset = fetched.as_ref().map(|(offset, _)| *offset);
@@ -163,7 +160,7 @@ impl TransactionHistory {
     ) {
         let deletions = self.groups.deletions.get(&(group.clone(), tp.name())).cloned().unwrap_or_default();
         // For each number of earlier deletions, the highest end of a run and its transaction.
-        let mut highest: BTreeMap<usize, (Offset, TransactionName)> = BTreeMap::new();
+        let mut highest: SortedMap<usize, (Offset, TransactionName)> = SortedMap::new();
         for (run, name) in processed {
             let period = deletions.partition_point(|at| *at < self.transactions[name].commit_invoked_at);
             let overlapped = highest.get(&period).filter(|(end, _)| run.start < *end).map(|(_, last)| *last);
@@ -213,8 +210,8 @@ impl TransactionHistory {
         }
     }
 
-    fn pipeline_inputs(&self, is_removed: IsRemoved<'_>) -> BTreeMap<(Arc<str>, NamedPartition), PartitionInput> {
-        let mut inputs: BTreeMap<_, PartitionInput> = BTreeMap::new();
+    fn pipeline_inputs(&self, is_removed: IsRemoved<'_>) -> SortedMap<(Arc<str>, NamedPartition), PartitionInput> {
+        let mut inputs: SortedMap<_, PartitionInput> = SortedMap::new();
         // A pipeline may have processed nothing of a partition.
         for group in self.groups.members.values() {
             let is_input = |tp: &&NamedPartition| self.groups.get(group, &tp.name()).processed_below > Offset::ZERO;

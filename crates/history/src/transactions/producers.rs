@@ -4,12 +4,13 @@
 use super::{AnomalyKind, LateEffect, Ordinal, Outcome, TransactionHistory};
 use crate::event::TransactionName;
 use client::{TransactionError, UnansweredRequests};
+use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::{ProducerEpoch, ProducerId},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// The current producer of a client.
 struct Instance {
@@ -53,9 +54,9 @@ struct Holder {
 
 #[derive(Default)]
 pub(super) struct Producers {
-    instances: BTreeMap<u32, Instance>,
-    ids: BTreeMap<Arc<str>, TransactionalId>,
-    holders: BTreeMap<ProducerId, Holder>,
+    instances: SortedMap<u32, Instance>,
+    ids: SortedMap<Arc<str>, TransactionalId>,
+    holders: SortedMap<ProducerId, Holder>,
 }
 
 impl Producers {

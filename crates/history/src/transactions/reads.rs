@@ -3,22 +3,23 @@
 
 use super::{AnomalyKind, IsRemoved, Outcome, TransactionHistory};
 use crate::event::{ClientEvent, NamedPartition, RecordTag, TransactionName};
+use collections::SortedMap;
 use protocol::ids::Offset;
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 struct Reader {
     client: u32,
     group: Option<Arc<str>>,
     /// For a reader without a group, the offset after the last record from each partition.
-    positions: BTreeMap<NamedPartition, Offset>,
+    positions: SortedMap<NamedPartition, Offset>,
 }
 
 #[derive(Default)]
 pub(super) struct PartitionReads {
     /// The offsets that were received, in runs of one transaction: the end and the transaction, by the first offset.
-    received: BTreeMap<Offset, (Offset, Option<TransactionName>)>,
+    received: SortedMap<Offset, (Offset, Option<TransactionName>)>,
     /// The offsets that were passed over: the end of the longest gap and its reader, by the first offset.
-    gaps: BTreeMap<Offset, (Offset, u32)>,
+    gaps: SortedMap<Offset, (Offset, u32)>,
 }
 
 impl PartitionReads {
@@ -33,11 +34,12 @@ impl PartitionReads {
 
     /// Adds a received offset, and returns whether it is new.
     fn receive(&mut self, offset: Offset, name: Option<TransactionName>) -> bool {
-        match self.received.range_mut(..=offset).next_back() {
+        let start = match self.received.range(..=offset).next_back() {
             Some((_, (end, _))) if offset < *end => return false,
-            Some((_, run)) if *run == (offset, name) => run.0 = offset.plus(1),
-            _ => drop(self.received.insert(offset, (offset.plus(1), name))),
-        }
+            Some((start, run)) if *run == (offset, name) => *start,
+            _ => offset,
+        };
+        self.received.insert(start, (offset.plus(1), name));
         true
     }
 
@@ -48,8 +50,8 @@ impl PartitionReads {
 
 #[derive(Default)]
 pub(super) struct Reads {
-    readers: BTreeMap<u32, Reader>,
-    pub(super) partitions: BTreeMap<NamedPartition, PartitionReads>,
+    readers: SortedMap<u32, Reader>,
+    pub(super) partitions: SortedMap<NamedPartition, PartitionReads>,
 }
 
 impl TransactionHistory {
@@ -81,7 +83,7 @@ impl TransactionHistory {
         if let Some(group) = &group {
             self.groups.add_member(client, group);
         }
-        self.reads.readers.insert(reader, Reader { client, group, positions: BTreeMap::new() });
+        self.reads.readers.insert(reader, Reader { client, group, positions: SortedMap::new() });
     }
 
     pub(super) fn polled(
@@ -118,7 +120,7 @@ impl TransactionHistory {
         transaction.in_final_read += usize::from(reader == ClientEvent::COMMITTED_DRAIN);
         if transaction.unread.is_empty() {
             // An emptied map keeps its root node.
-            transaction.unread = BTreeMap::new();
+            transaction.unread = SortedMap::new();
         }
         if is_new && !was_unread && transaction.outcome != Outcome::Aborted {
             let message = format!("record {tag} of {name} is visible a second time, at {from} offset {offset}");

@@ -5,12 +5,12 @@ use crate::event::{
     ClientEvent, NamedPartition, PartitionName, RecordTag, TransactionAction, TransactionEvent, TransactionName,
 };
 use client::{ClientError, TransactionError, UnansweredRequests};
+use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
-use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// Returns `orders-0` by topic name.
@@ -42,10 +42,10 @@ pub struct Script {
     steps: Vec<Step>,
     version: TransactionVersion,
     unanswered: UnansweredRequests,
-    producers: BTreeMap<u32, ProducerIdAndEpoch>,
-    begun: BTreeMap<u32, u32>,
-    writers: BTreeMap<i64, u32>,
-    readers: BTreeSet<u32>,
+    producers: SortedMap<u32, ProducerIdAndEpoch>,
+    begun: SortedMap<u32, u32>,
+    writers: SortedMap<i64, u32>,
+    readers: SortedSet<u32>,
 }
 
 impl Script {

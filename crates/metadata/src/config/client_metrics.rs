@@ -2,9 +2,9 @@
 
 use super::keys::{self, ConfigScope};
 use super::values::{ConfigError, parse_list, parse_long};
+use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use regex_syntax::ast::{ErrorKind, parse::Parser};
-use std::collections::BTreeMap;
 
 /// The client attributes that `match` can select on.
 const SELECTORS: &[&str] = &[
@@ -47,7 +47,7 @@ impl SubscriptionError {
 ///
 /// # Errors
 /// A [`SubscriptionError`] for the first invalid key or value.
-pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), SubscriptionError> {
+pub fn validate(configs: &SortedMap<String, String>) -> Result<(), SubscriptionError> {
     for (name, value) in configs {
         let key =
             keys::find(ConfigScope::ClientMetrics, name).ok_or_else(|| SubscriptionError::UnknownKey(name.clone()))?;
@@ -93,7 +93,7 @@ mod tests {
             ("match", "colour=red", Some(ErrorCode::InvalidConfig)),
             ("match", "client_id=(", Some(ErrorCode::InvalidConfig)),
         ] {
-            let configs = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+            let configs = SortedMap::from([(name.to_owned(), value.to_owned())]);
             assert_eq!(validate(&configs).err().map(|error| error.error_code()), expected, "{name}={value}");
         }
     }

@@ -8,8 +8,9 @@ use super::effective::{
 use super::keys::{self, ConfigKey, ConfigScope, ConfigType};
 use super::values::{parse_boolean, parse_double, parse_list, parse_long};
 use crate::{image::Image, record::ConfigResource};
+use collections::SortedMap;
 use protocol::ids::BrokerId;
-use std::{borrow::Cow, collections::BTreeMap};
+use std::borrow::Cow;
 
 /// One config entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +139,7 @@ fn listener_overrides(image: &Image, properties: &Properties, broker: BrokerId) 
     let resource = ConfigResource::Broker(Some(broker));
     let dynamic = image.configs.for_resource(&resource).map(|(name, value)| (name, value, ConfigSource::DynamicBroker));
     let fixed = properties.iter().map(|(name, property)| (name, property.value.as_str(), ConfigSource::StaticBroker));
-    let mut by_name: BTreeMap<&str, (&'static ConfigKey, Vec<ConfigCandidate>)> = BTreeMap::new();
+    let mut by_name: SortedMap<&str, (&'static ConfigKey, Vec<ConfigCandidate>)> = SortedMap::new();
     for (name, value, source) in dynamic.chain(fixed) {
         if let Some(key) = keys::find_for_listener(name) {
             by_name.entry(name).or_insert((key, Vec::new())).1.push(ConfigCandidate::new(key, value, source));

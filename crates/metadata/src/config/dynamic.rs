@@ -5,8 +5,8 @@
 
 use super::keys::{self, ConfigKey, ConfigScope};
 use super::values::{ConfigError, lookup_key};
+use collections::SortedMap;
 use protocol::security::RELOADABLE_KEYS;
-use std::collections::BTreeMap;
 
 /// The dynamic broker keys other than topic defaults. Kafka can update them at runtime
 /// (`DynamicBrokerConfig.AllDynamicConfigs`), and in gregor they take effect immediately or have no effect at all.
@@ -51,7 +51,7 @@ pub fn is_listener_store(name: &str) -> bool {
 /// # Errors
 /// If a key is read-only or unknown, or a value is invalid. Kafka accepts unknown keys, but in gregor they can only be
 /// mistakes.
-pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+pub fn validate(configs: &SortedMap<String, String>) -> Result<(), ConfigError> {
     let is_read_only = |name: &&String| match keys::find_for_listener(name) {
         Some(_) => !is_listener_store(name),
         None => keys::find(ConfigScope::Broker, name).is_some_and(|key| !is_dynamic(key)),
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     fn validation_result(name: &str, value: &str) -> String {
-        let configs = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+        let configs = SortedMap::from([(name.to_owned(), value.to_owned())]);
         validate(&configs).err().map_or_else(|| "taken".to_owned(), |error| error.to_string())
     }
 

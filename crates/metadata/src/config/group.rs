@@ -3,7 +3,7 @@
 use super::Properties;
 use super::keys::{ConfigScope, GROUP_LIMITS};
 use super::values::{ConfigError, lookup_key, parse_long};
-use std::collections::BTreeMap;
+use collections::SortedMap;
 
 const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
 
@@ -13,7 +13,7 @@ const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
 /// # Errors
 /// If a key is unknown, a value is invalid or outside the node's limits, or the session timeout is not greater than the
 /// heartbeat interval. The error code is always `INVALID_CONFIG`.
-pub fn validate(configs: &BTreeMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
+pub fn validate(configs: &SortedMap<String, String>, properties: &Properties) -> Result<(), ConfigError> {
     configs.iter().try_for_each(|(name, value)| lookup_key(ConfigScope::Group, name)?.check(value))?;
     if let Some(value) = configs.get(AUTO_OFFSET_RESET) {
         check_auto_offset_reset(value)?;
@@ -66,7 +66,7 @@ mod tests {
     use crate::config::keys;
 
     fn error(properties: &Properties, name: &str, value: &str) -> String {
-        let configs = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+        let configs = SortedMap::from([(name.to_owned(), value.to_owned())]);
         validate(&configs, properties).err().map(|error| error.to_string()).unwrap_or_default()
     }
 

@@ -10,7 +10,7 @@ use super::keys::{self, ConfigScope};
 use super::values::{ConfigError, parse_list, parse_long};
 use super::{Properties, PropertyOrigin};
 use crate::image::Image;
-use std::collections::BTreeMap;
+use collections::SortedMap;
 
 /// The minimum segment size (KIP-1030), and the size that each cleaner thread's buffer must exceed.
 const MIB: i64 = 1 << 20;
@@ -78,13 +78,13 @@ pub fn check_static(properties: &Properties) -> Result<(), ConfigError> {
 /// The first violation that `after` has and `before` does not.
 pub fn check_broker_change(
     controller: &Properties,
-    before: &BTreeMap<String, String>,
-    after: &BTreeMap<String, String>,
+    before: &SortedMap<String, String>,
+    after: &SortedMap<String, String>,
 ) -> Result<(), ConfigError> {
     if !controller.has_kafka_limits() {
         return Ok(());
     }
-    let violations = |configs: &BTreeMap<String, String>| {
+    let violations = |configs: &SortedMap<String, String>| {
         let mut properties = Properties::new();
         for (name, value) in configs {
             // An unusable value has no effect, and `dynamic::validate` reports it.
@@ -132,8 +132,8 @@ fn reporter_violation(properties: &Properties) -> Option<ConfigError> {
 /// The first new or changed value that violates a limit.
 pub fn check_topic_change(
     controller: &Properties,
-    before: &BTreeMap<String, String>,
-    after: &BTreeMap<String, String>,
+    before: &SortedMap<String, String>,
+    after: &SortedMap<String, String>,
 ) -> Result<(), ConfigError> {
     if !controller.has_kafka_limits() {
         return Ok(());

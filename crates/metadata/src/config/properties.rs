@@ -5,8 +5,9 @@
 
 use super::keys::{self, ConfigKey, ConfigScope, ConfigType, ConfigValidator, KeyTreatment};
 use super::values::{ConfigError, parse_boolean, parse_list, parse_long};
+use collections::SortedMap;
 use protocol::ids::BrokerId;
-use std::{collections::BTreeMap, fmt};
+use std::fmt;
 
 /// The source of a static config value, in ascending order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +83,7 @@ const REMOVED: &[(&str, &str)] = &[
 /// The validated static configuration of one node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Properties {
-    values: BTreeMap<String, Property>,
+    values: SortedMap<String, Property>,
     /// The numbers of the lines that [`Self::set_from_line`] has dropped.
     stray_lines: Vec<usize>,
 }

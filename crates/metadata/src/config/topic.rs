@@ -5,8 +5,8 @@ use super::effective::{self, ConfigLayers};
 use super::keys::{self, ConfigScope};
 use super::values::{ConfigError, lookup_key, parse_boolean, parse_double, parse_list, parse_long};
 use crate::image::Image;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, PartitionIndex};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The parsed `cleanup.policy`. Deletion and compaction can both be enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub enum ThrottledReplicas {
     /// All replicas of the topic (`*`).
     All,
     /// The listed replicas. The set is usually empty.
-    Listed(BTreeSet<(PartitionIndex, BrokerId)>),
+    Listed(SortedSet<(PartitionIndex, BrokerId)>),
 }
 
 /// The effective configuration of one topic. Times are in milliseconds and sizes in bytes; `None` means no limit.
@@ -289,7 +289,7 @@ fn timestamp_type(text: &str) -> TimestampType {
 ///
 /// # Errors
 /// If a key is unknown, a value is invalid, or two values conflict.
-pub fn validate(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+pub fn validate(configs: &SortedMap<String, String>) -> Result<(), ConfigError> {
     for (name, value) in configs {
         lookup_key(ConfigScope::Topic, name)?.check(value)?;
     }

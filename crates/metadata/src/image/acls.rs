@@ -1,14 +1,15 @@
 //! Pure. The cluster's ACLs, indexed so that the cost of authorizing a request does not grow with their number.
 
+use collections::SortedMap;
 use imbl::OrdMap;
 use instrumentation::mutated;
 use protocol::acl::{AclBinding, AclFilter, PatternType, ResourceType, WILDCARD, WILDCARD_PRINCIPAL};
-use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use std::{ops::Bound, sync::Arc};
 
 /// All ACLs, by resource pattern and then by principal. No map has an empty entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclImage {
-    patterns: BTreeMap<(ResourceType, PatternType), OrdMap<String, PatternAcls>>,
+    patterns: SortedMap<(ResourceType, PatternType), OrdMap<String, PatternAcls>>,
     count: usize,
 }
 

@@ -1,9 +1,9 @@
 //! Pure. Broker registrations: epochs, listeners, log directories and fencing state.
 
 use crate::record::{Endpoint, FeatureRange};
+use collections::SortedMap;
 use protocol::ids::{BrokerEpoch, DirectoryId, IncarnationId, MetadataOffset};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// One broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub struct BrokerImage {
     /// have applied that record.
     pub controlled_shutdown_offset: Option<MetadataOffset>,
     /// The feature levels that the broker supports.
-    pub features: BTreeMap<String, FeatureRange>,
+    pub features: SortedMap<String, FeatureRange>,
 }
 
 impl BrokerImage {

@@ -1,13 +1,13 @@
 //! Pure. Dynamic configs of topics, brokers, the cluster default, groups and client metrics subscriptions.
 
 use crate::record::ConfigResource;
+use collections::SortedMap;
 use imbl::OrdMap;
-use std::collections::BTreeMap;
 
 /// All dynamic configs, by resource. A resource without configs has no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigsImage {
-    by_resource: OrdMap<ConfigResource, BTreeMap<String, String>>,
+    by_resource: OrdMap<ConfigResource, SortedMap<String, String>>,
 }
 
 impl ConfigsImage {
@@ -22,7 +22,7 @@ impl ConfigsImage {
     }
 
     /// Returns all resources with their configs.
-    pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &BTreeMap<String, String>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &SortedMap<String, String>)> {
         self.by_resource.iter()
     }
 
@@ -44,7 +44,7 @@ impl ConfigsImage {
         self.by_resource.remove(resource);
     }
 
-    pub(crate) fn insert(&mut self, resource: ConfigResource, configs: BTreeMap<String, String>) {
+    pub(crate) fn insert(&mut self, resource: ConfigResource, configs: SortedMap<String, String>) {
         self.by_resource.insert(resource, configs);
     }
 

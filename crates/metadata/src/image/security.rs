@@ -1,6 +1,7 @@
 //! Pure. The metadata that admits and limits requests: ACLs, SCRAM users, client quotas and the cluster secret.
 
 use super::AclImage;
+use collections::SortedMap;
 use imbl::OrdMap;
 use protocol::{
     acl::AclBinding,
@@ -9,7 +10,6 @@ use protocol::{
     security::{ClusterSecret, ScramCredential, ScramMechanism},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// The part of an image that a request holds while it runs, so that all its checks see the same rules.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,8 +18,8 @@ pub struct SecurityImage {
     pub acls: AclImage,
     /// `None` until the first active controller has created it, before any broker registers.
     pub cluster_secret: Option<ClusterSecret>,
-    users: OrdMap<String, BTreeMap<ScramMechanism, StoredCredential>>,
-    quotas: OrdMap<QuotaEntity, BTreeMap<QuotaKind, QuotaValue>>,
+    users: OrdMap<String, SortedMap<ScramMechanism, StoredCredential>>,
+    quotas: OrdMap<QuotaEntity, SortedMap<QuotaKind, QuotaValue>>,
 }
 
 /// A user's SCRAM credential for one mechanism.
@@ -36,13 +36,13 @@ pub struct StoredCredential {
 pub(super) struct SecuritySection {
     cluster_secret: Option<ClusterSecret>,
     acls: Vec<AclBinding>,
-    users: Vec<(String, BTreeMap<ScramMechanism, StoredCredential>)>,
-    quotas: Vec<(QuotaEntity, BTreeMap<QuotaKind, QuotaValue>)>,
+    users: Vec<(String, SortedMap<ScramMechanism, StoredCredential>)>,
+    quotas: Vec<(QuotaEntity, SortedMap<QuotaKind, QuotaValue>)>,
 }
 
 impl SecurityImage {
     /// Returns a user's credentials, or `None` if the user has none.
-    pub fn user(&self, name: &str) -> Option<&BTreeMap<ScramMechanism, StoredCredential>> {
+    pub fn user(&self, name: &str) -> Option<&SortedMap<ScramMechanism, StoredCredential>> {
         self.users.get(name)
     }
 
@@ -74,7 +74,7 @@ impl SecurityImage {
     }
 
     /// Returns every entity that has a quota, in order.
-    pub fn quotas(&self) -> impl Iterator<Item = (&QuotaEntity, &BTreeMap<QuotaKind, QuotaValue>)> {
+    pub fn quotas(&self) -> impl Iterator<Item = (&QuotaEntity, &SortedMap<QuotaKind, QuotaValue>)> {
         self.quotas.iter()
     }
 
@@ -114,7 +114,7 @@ impl SecurityImage {
 
 /// Sets or removes a value in a map of maps, and leaves no empty inner map.
 fn set<O: Ord + Clone, K: Ord + Clone, V: Clone>(
-    map: &mut OrdMap<O, BTreeMap<K, V>>,
+    map: &mut OrdMap<O, SortedMap<K, V>>,
     owner: O,
     key: K,
     value: Option<V>,

@@ -9,9 +9,10 @@ use super::{
 };
 use crate::record::ConfigResource;
 use bytes::Bytes;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, MetadataOffset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, hash::Hasher, sync::Arc};
+use std::{hash::Hasher, sync::Arc};
 
 /// The version of the layout. A node may write another only once the finalized `metadata.version` has it.
 const VERSION: u16 = 7;
@@ -58,7 +59,7 @@ struct Body {
     offset: MetadataOffset,
     brokers: Vec<(BrokerId, BrokerImage)>,
     topics: Vec<Topic<String, PartitionImage>>,
-    configs: Vec<(ConfigResource, BTreeMap<String, String>)>,
+    configs: Vec<(ConfigResource, SortedMap<String, String>)>,
     features: Vec<(String, i16)>,
     producer_ids: ProducerIdsImage,
     terms: ControllerTerms,
@@ -71,7 +72,7 @@ struct BodyRef<'a> {
     offset: MetadataOffset,
     brokers: Vec<(BrokerId, &'a BrokerImage)>,
     topics: Vec<Topic<&'a str, &'a PartitionImage>>,
-    configs: Vec<(&'a ConfigResource, &'a BTreeMap<String, String>)>,
+    configs: Vec<(&'a ConfigResource, &'a SortedMap<String, String>)>,
     features: Vec<(&'a str, i16)>,
     producer_ids: &'a ProducerIdsImage,
     terms: &'a ControllerTerms,

@@ -1,11 +1,11 @@
 //! Tests of metadata record encoding.
 
 use super::*;
+use collections::SortedSet;
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::{strategy::ValueTree, test_runner::TestRunner};
-use std::collections::BTreeSet;
 use uuid::Uuid;
 
 fn broker_id() -> impl Strategy<Value = BrokerId> {
@@ -44,7 +44,8 @@ fn directories() -> impl Strategy<Value = Vec<DirectoryId>> {
 
 fn registration() -> impl Strategy<Value = Record> {
     let features =
-        btree_map(".{0,9}", (any::<i16>(), any::<i16>()).prop_map(|(min, max)| FeatureRange { min, max }), 0..3);
+        btree_map(".{0,9}", (any::<i16>(), any::<i16>()).prop_map(|(min, max)| FeatureRange { min, max }), 0..3)
+            .prop_map(FromIterator::from_iter);
     let flags = (any::<bool>(), any::<bool>());
     (broker_id(), any::<u128>(), vec(endpoint(), 0..3), option::of(".{0,9}"), directories(), flags, features).prop_map(
         |(broker_id, incarnation, listeners, rack, directories, (fenced, controlled_shutdown), features)| {
@@ -187,7 +188,7 @@ fn record() -> impl Strategy<Value = Record> {
 }
 
 /// Returns the name of each record type that the decoder knows. It names a type when it rejects the version.
-fn known_types() -> BTreeMap<u16, &'static str> {
+fn known_types() -> SortedMap<u16, &'static str> {
     let known = |record_type: u16| {
         let [high, low] = record_type.to_be_bytes();
         match Record::decode(&[high, low, 0xff, 0xff]) {
@@ -203,8 +204,8 @@ fn known_types() -> BTreeMap<u16, &'static str> {
 fn record_strategy_generates_every_record_type() {
     let (strategy, mut runner) = (record(), TestRunner::deterministic());
     let generate = |_| strategy.new_tree(&mut runner).expect("the strategy has no filter").current().name();
-    let generated: BTreeSet<&str> = (0..500).map(generate).collect();
-    let known: BTreeSet<&str> = known_types().into_values().collect();
+    let generated: SortedSet<&str> = (0..500).map(generate).collect();
+    let known: SortedSet<&str> = known_types().into_values().collect();
     assert_eq!(generated, known, "add each new record type to `record`");
 }
 

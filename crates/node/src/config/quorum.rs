@@ -2,10 +2,10 @@
 
 use super::{Endpoint, invalid, is_wildcard};
 use crate::NodeError;
+use collections::SortedMap;
 use controller::address::{host_and_port, is_loopback};
 use metadata::config::Properties;
 use protocol::ids::BrokerId;
-use std::collections::BTreeMap;
 
 pub(super) const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 const VOTERS: &str = "controller.quorum.voters";
@@ -14,7 +14,7 @@ const VOTERS: &str = "controller.quorum.voters";
 #[derive(Clone, Debug)]
 pub(super) struct QuorumAddresses {
     /// `controller.quorum.voters`, or this controller if it knows of no other.
-    pub voters: BTreeMap<BrokerId, String>,
+    pub voters: SortedMap<BrokerId, String>,
     pub bootstrap_servers: Vec<String>,
     /// The address of this node's first controller listener, if the configuration names a host for it.
     pub advertised_address: Option<String>,
@@ -108,8 +108,8 @@ impl QuorumAddresses {
 }
 
 /// Parses `1@host:9093,..`.
-fn parse_voters(properties: &Properties) -> Result<BTreeMap<BrokerId, String>, NodeError> {
-    let mut voters = BTreeMap::new();
+fn parse_voters(properties: &Properties) -> Result<SortedMap<BrokerId, String>, NodeError> {
+    let mut voters = SortedMap::new();
     for part in properties.list(VOTERS) {
         let bad = || invalid(VOTERS, &format!("has '{part}': write it as 1@host:9093"));
         let (id, address) = part.split_once('@').ok_or_else(bad)?;

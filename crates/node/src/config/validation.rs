@@ -2,12 +2,10 @@
 
 use super::{Endpoint, invalid, is_reachable};
 use crate::NodeError;
+use collections::{SortedMap, SortedSet};
 use metadata::config::Properties;
 use protocol::ids::BrokerId;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use std::net::IpAddr;
 
 const ADVERTISED: &str = "advertised.listeners";
 const CONTROLLER_NAMES: &str = "controller.listener.names";
@@ -22,12 +20,12 @@ const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 pub(super) struct ParsedConfig<'a> {
     pub(super) properties: &'a Properties,
     pub(super) id: BrokerId,
-    pub(super) roles: &'a BTreeSet<&'a str>,
+    pub(super) roles: &'a SortedSet<&'a str>,
     pub(super) listeners: &'a [Endpoint],
     /// The entries of `advertised.listeners`; empty if it is not set.
     pub(super) advertised: &'a [Endpoint],
-    pub(super) controller_names: &'a BTreeSet<String>,
-    pub(super) voters: &'a BTreeMap<BrokerId, String>,
+    pub(super) controller_names: &'a SortedSet<String>,
+    pub(super) voters: &'a SortedMap<BrokerId, String>,
 }
 
 impl ParsedConfig<'_> {
@@ -166,7 +164,7 @@ impl ParsedConfig<'_> {
     /// Checks that each listener has a security protocol. Controller listeners need no entry if the map is not set and
     /// no listener has TLS or SASL (`KafkaConfig.effectiveListenerSecurityProtocolMap`).
     fn check_protocol_map(&self) -> Result<(), NodeError> {
-        let mut mapped = BTreeSet::new();
+        let mut mapped = SortedSet::new();
         for entry in self.properties.list(PROTOCOL_MAP) {
             let upper = entry.to_uppercase();
             let (name, protocol) = upper.split_once(':').unwrap_or_default();

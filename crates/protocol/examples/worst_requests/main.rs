@@ -8,6 +8,7 @@ extern crate gregor_protocol as protocol;
 #[allow(dead_code, reason = "only the test needs the cost and the description of a request")]
 mod generator;
 
+use collections::SortedSet;
 use generator::{STRING_BYTES_MAX, Scale, TOPIC, Target};
 use protocol::{
     api::{API_TABLE, PRODUCE, Plane},
@@ -16,7 +17,7 @@ use protocol::{
     ids::{ProducerEpoch, ProducerId, Sequence, TopicId, WallMillis},
     record_batch::BatchBuilder,
 };
-use std::{collections::BTreeSet, error::Error, io::Write};
+use std::{error::Error, io::Write};
 
 const PLANES: [(&str, Plane); 2] = [("client", Plane::Client), ("controller", Plane::Controller)];
 const SCALE: Scale =
@@ -48,7 +49,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for records in &batches {
         // The first producer of a cluster has id 0. Topics are only validated, because they would be legitimate state.
         let target = Target { plane, cluster_id, topic_id, producer: (0, 0), records, validates_only: true };
-        for version in BTreeSet::from([api.min, api.max]) {
+        for version in SortedSet::from([api.min, api.max]) {
             for request in generator::requests(api, version, &target, SCALE) {
                 out.write_all(&request.frame)?;
             }

@@ -3,7 +3,7 @@
 
 use crate::ids::{PartitionIndex, TopicId};
 use bytes::{BufMut, Bytes, BytesMut};
-use std::collections::{BTreeMap, BTreeSet};
+use collections::{SortedMap, SortedSet};
 use uuid::Uuid;
 
 /// The reason why a record cannot be decoded.
@@ -157,12 +157,12 @@ impl<'a> RecordReader<'a> {
     }
 
     /// Reads an array of topic ids, each with an array of partitions.
-    pub fn topic_partitions(&mut self) -> Result<BTreeMap<TopicId, BTreeSet<PartitionIndex>>, RecordError> {
+    pub fn topic_partitions(&mut self) -> Result<SortedMap<TopicId, SortedSet<PartitionIndex>>, RecordError> {
         let topics = self.list(|reader| {
             let topic = TopicId(reader.uuid()?);
             let partitions = reader.list(|reader| reader.i32().map(PartitionIndex))?;
             reader.skip_tagged()?;
-            Ok((topic, partitions.into_iter().collect::<BTreeSet<_>>()))
+            Ok((topic, partitions.into_iter().collect::<SortedSet<_>>()))
         })?;
         Ok(topics.into_iter().collect())
     }
@@ -276,7 +276,7 @@ impl RecordWriter {
     }
 
     /// Writes an array of topic ids, each with an array of partitions.
-    pub fn topic_partitions(&mut self, topics: &BTreeMap<TopicId, BTreeSet<PartitionIndex>>) {
+    pub fn topic_partitions(&mut self, topics: &SortedMap<TopicId, SortedSet<PartitionIndex>>) {
         self.list(topics.iter(), |writer, (topic, partitions)| {
             writer.bytes.put_slice(topic.0.as_bytes());
             writer.list(partitions.iter(), |writer, partition| writer.bytes.put_i32(partition.0));

@@ -23,13 +23,13 @@
 
 use super::ServerLimits;
 use crate::metrics::BudgetGauges;
+use collections::SortedMap;
 use runtime::{
     sync::{Lock, LockRank, Notify, OwnedSemaphorePermit, Semaphore},
     time::{self, Instant},
 };
 use std::{
     cmp::Reverse,
-    collections::BTreeMap,
     pin::pin,
     sync::{
         Arc,
@@ -79,7 +79,7 @@ struct SizeClass {
 #[derive(Default)]
 struct Holders {
     next: u64,
-    by_id: BTreeMap<u64, Arc<Holder>>,
+    by_id: SortedMap<u64, Arc<Holder>>,
 }
 
 /// What the budget knows of one connection.

@@ -4,11 +4,12 @@
 //! replaces the oldest one of the address that has the most. If that is its own address, and the connection is still
 //! young, the new one is closed instead.
 
+use collections::SortedMap;
 use runtime::{
     sync::{Lock, LockRank, Notify},
     time::{self, Instant},
 };
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// The reason for closing a connection that gets no place, or loses it.
 pub(super) const TOO_MANY: &str = "too many connections are not authenticated";
@@ -25,7 +26,7 @@ struct PendingState {
     next: u64,
     count: usize,
     /// The start and the eviction signal of each connection, oldest first.
-    by_ip: BTreeMap<IpAddr, BTreeMap<u64, (Instant, Arc<Notify>)>>,
+    by_ip: SortedMap<IpAddr, SortedMap<u64, (Instant, Arc<Notify>)>>,
 }
 
 /// One connection's place among the pending ones. Dropping it frees the place.

@@ -2,14 +2,10 @@
 
 use super::ServerOptions;
 use crate::quotas::Quota;
+use collections::{SortedMap, SortedSet};
 use metadata::config::effective::{ConfigLayers, broker_long, broker_value};
 use runtime::sync::{Lock, LockRank, Notify};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    pin::pin,
-    sync::Arc,
-};
+use std::{net::IpAddr, pin::pin, sync::Arc};
 
 pub(super) const CREATION_RATE: &str = "max.connection.creation.rate";
 /// The number of addresses of nodes that are remembered.
@@ -26,12 +22,12 @@ pub(super) struct ConnectionRegistry {
 #[derive(Default)]
 struct OpenConnections {
     next: u64,
-    stop_signals: BTreeMap<u64, Arc<Notify>>,
-    by_ip: BTreeMap<IpAddr, usize>,
+    stop_signals: SortedMap<u64, Arc<Notify>>,
+    by_ip: SortedMap<IpAddr, usize>,
     /// The slots that are taken on each listener.
-    slots: BTreeMap<Arc<str>, usize>,
+    slots: SortedMap<Arc<str>, usize>,
     /// The addresses from which a node has authenticated.
-    node_addresses: BTreeSet<IpAddr>,
+    node_addresses: SortedSet<IpAddr>,
     /// The value of `max.connection.creation.rate`, and its usage.
     creation_rate: Option<(i64, Quota)>,
     is_closing: bool,

@@ -12,8 +12,8 @@ use crate::{
     lock,
     task::{self, BlockingJob},
 };
+use collections::SortedMap;
 use std::{
-    collections::BTreeMap,
     fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -26,9 +26,9 @@ use std::{
 /// A logical clock that advances when a file is opened. It provides file ids and the LRU order.
 static CLOCK: AtomicU64 = AtomicU64::new(0);
 /// All files that still have a path, by path and id. No system call runs under this lock or that of `OPEN`.
-static NAMED: Mutex<BTreeMap<(PathBuf, u64), Weak<CachedDescriptor>>> = Mutex::new(BTreeMap::new());
+static NAMED: Mutex<SortedMap<(PathBuf, u64), Weak<CachedDescriptor>>> = Mutex::new(SortedMap::new());
 /// All files that currently have a descriptor, by id.
-static OPEN: Mutex<BTreeMap<u64, Weak<CachedDescriptor>>> = Mutex::new(BTreeMap::new());
+static OPEN: Mutex<SortedMap<u64, Weak<CachedDescriptor>>> = Mutex::new(SortedMap::new());
 
 /// A file handle that stays usable while its descriptor is closed and reopened.
 pub(crate) struct CachedDescriptor {

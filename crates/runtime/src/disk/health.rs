@@ -19,9 +19,9 @@ use crate::{
     task::{self, JoinHandle},
     time,
 };
+use collections::SortedSet;
 use std::{
     cell::Cell,
-    collections::BTreeSet,
     fs, io,
     sync::{
         Arc, Mutex,
@@ -60,7 +60,7 @@ pub(crate) fn timeout_error() -> io::Error {
 /// The calls in progress on a real disk. Times are in nanoseconds of [`time::now`].
 pub(crate) struct DiskHealth {
     /// For each call, the time from which it is a stall, and its id.
-    calls: Mutex<BTreeSet<(u64, u64)>>,
+    calls: Mutex<SortedSet<(u64, u64)>>,
     last_id: AtomicU64,
     /// The first time in `calls`.
     stalls_at: AtomicU64,
@@ -99,7 +99,7 @@ impl DiskHealth {
         self.check().and(result)
     }
 
-    fn change_calls(&self, change: impl FnOnce(&mut BTreeSet<(u64, u64)>) -> bool) {
+    fn change_calls(&self, change: impl FnOnce(&mut SortedSet<(u64, u64)>) -> bool) {
         let mut calls = lock(&self.calls);
         change(&mut calls);
         self.stalls_at.store(calls.first().map_or(NEVER, |(stalls_at, _)| *stalls_at), SeqCst);

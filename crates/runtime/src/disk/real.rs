@@ -6,8 +6,8 @@ use crate::descriptors::{self, CachedDescriptor, retry_while_busy};
 use crate::histogram::LatencyHistogram;
 use crate::lock;
 use crate::sync::{AsyncMutex, Semaphore};
+use collections::SortedMap;
 use std::{
-    collections::BTreeMap,
     fs, io,
     ops::Range,
     os::unix::fs::FileExt,
@@ -36,7 +36,7 @@ pub(super) struct RealDisk {
     maintenance_threads: Arc<Semaphore>,
     /// A lock for each file that is being replaced atomically. A replacement continues if its caller is cancelled, and
     /// the next one must wait for it.
-    replacing: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>,
+    replacing: Mutex<SortedMap<String, Weak<AsyncMutex<()>>>>,
     /// The root directory, opened before the first write: `syncfs` reports writeback errors that occurred since the
     /// open (Linux 5.8).
     root_descriptor: OnceLock<fs::File>,

@@ -8,9 +8,9 @@ use super::{
     trace::Trace,
 };
 use crate::observe::{Event, EventEnvelope, NodeId};
+use collections::SortedMap;
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
     io,
     ops::Range,
     rc::Rc,
@@ -48,9 +48,9 @@ pub(super) struct CurrentTask {
 /// The counts of coverage hits, mutant divergences and injected faults, by name.
 #[derive(Default)]
 pub(super) struct RunCounters {
-    pub(super) reached: BTreeMap<&'static str, u64>,
-    pub(super) diverged: BTreeMap<&'static str, u64>,
-    pub(super) faults: BTreeMap<&'static str, u64>,
+    pub(super) reached: SortedMap<&'static str, u64>,
+    pub(super) diverged: SortedMap<&'static str, u64>,
+    pub(super) faults: SortedMap<&'static str, u64>,
 }
 
 pub(super) struct Simulation {
@@ -72,16 +72,16 @@ pub(super) struct Simulation {
     pub(super) net: RefCell<Network>,
     /// Reusable buffers for the deferred effects of a network operation.
     pub(super) effects: Cell<NetworkEffects>,
-    pub(super) ordinals: RefCell<BTreeMap<(u64, u64, u64), u64>>,
+    pub(super) ordinals: RefCell<SortedMap<(u64, u64, u64), u64>>,
     pub(super) trace: RefCell<Trace>,
     pub(super) subscribers: RefCell<Vec<Subscriber>>,
     pub(super) observe_network: bool,
     pub(super) counts: RefCell<RunCounters>,
     pub(super) buggify: Cell<bool>,
     /// The injected message delays, by node, direction and kind of message.
-    pub(super) holds: RefCell<BTreeMap<(super::NodeId, crate::hold::HoldPoint, i16), std::time::Duration>>,
+    pub(super) holds: RefCell<SortedMap<(super::NodeId, crate::hold::HoldPoint, i16), std::time::Duration>>,
     /// The number of messages of each kind.
-    pub(super) messages: RefCell<BTreeMap<i16, super::MessageCounts>>,
+    pub(super) messages: RefCell<SortedMap<i16, super::MessageCounts>>,
     /// Whether the run has ended. Events from destructors that run afterwards are not recorded.
     pub(super) ended: Cell<bool>,
     pub(super) progress: Arc<RunProgress>,

@@ -25,8 +25,9 @@ use crate::{
     lock,
     sync::Notify,
 };
+use collections::SortedMap;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     fmt, io,
     sync::{Arc, Mutex},
 };
@@ -51,7 +52,7 @@ struct DiskState {
     root: Inode,
     faults: DiskFaults,
     /// The holder and lock id of each locked path.
-    locks: BTreeMap<String, (ProcessId, u64)>,
+    locks: SortedMap<String, (ProcessId, u64)>,
     last_lock_id: u64,
     /// The number of operations that failed because of [`DiskFaults`].
     injected_errors: u64,
@@ -71,9 +72,9 @@ enum Inode {
 #[derive(Default)]
 struct Directory {
     /// The entries visible to the running system.
-    names: BTreeMap<String, Inode>,
+    names: SortedMap<String, Inode>,
     /// The entries that are durable on the device.
-    durable: BTreeMap<String, Inode>,
+    durable: SortedMap<String, Inode>,
     /// Changes since the last sync, in order.
     pending: VecDeque<DirectoryChange>,
     /// The number of changes that have left `pending`. A sync uses it to identify the changes that preceded it.
@@ -112,7 +113,7 @@ impl SimDisk {
         let state = DiskState {
             root: Inode::Directory(Arc::default()),
             faults: DiskFaults::default(),
-            locks: BTreeMap::new(),
+            locks: SortedMap::new(),
             last_lock_id: 0,
             injected_errors: 0,
             hung_at: 0,
@@ -493,7 +494,7 @@ impl Directory {
 }
 
 impl DirectoryChange {
-    fn apply(&self, names: &mut BTreeMap<String, Inode>) {
+    fn apply(&self, names: &mut SortedMap<String, Inode>) {
         if let Some(removed) = &self.removed {
             names.remove(removed);
         }

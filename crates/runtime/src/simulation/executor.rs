@@ -12,9 +12,10 @@ use super::{
     random::prf,
 };
 use crate::observe::name_hash;
+use collections::SortedMap;
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BinaryHeap},
+    collections::BinaryHeap,
     fmt,
     future::Future,
     mem::ManuallyDrop,
@@ -89,7 +90,7 @@ pub(super) struct Executor {
     slots: Vec<Slot>,
     free: Vec<u32>,
     queue: BinaryHeap<Reverse<QueuedEvent>>,
-    timers: BTreeMap<(u64, u64), Waker>,
+    timers: SortedMap<(u64, u64), Waker>,
     sequence: u64,
     /// The futures of crashed processes, kept so that their destructors do not run during the run.
     abandoned: Vec<(ProcessId, TaskFuture)>,

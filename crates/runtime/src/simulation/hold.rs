@@ -2,7 +2,8 @@
 
 use super::{NodeId, context::sim};
 use crate::hold::HoldPoint;
-use std::{collections::BTreeMap, time::Duration};
+use collections::SortedMap;
+use std::time::Duration;
 
 /// Delays each message of one kind on a node by `delay`; `None` removes the delay. Messages that are already delayed
 /// are not released early.
@@ -32,7 +33,7 @@ pub struct MessageCounts {
 ///
 /// # Panics
 /// Panics outside a simulation.
-pub fn message_counts() -> BTreeMap<i16, MessageCounts> {
+pub fn message_counts() -> SortedMap<i16, MessageCounts> {
     sim(|sim| sim.messages.borrow().clone())
 }
 

@@ -20,13 +20,10 @@ use super::{
     random::{count_fault, draw},
 };
 use crate::observe::NodeId;
+use collections::{SortedMap, SortedSet};
 pub use link::{LinkConfig, LinkDelay};
 pub use socket::{SimListener, SimReadHalf, SimWriteHalf, connect};
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    net::SocketAddr,
-    task::Waker,
-};
+use std::{collections::VecDeque, net::SocketAddr, task::Waker};
 
 pub use super::trace::{NetworkEvent, NetworkEventKind};
 
@@ -41,10 +38,10 @@ pub const LATE_BYTES_NS: u64 = 10 * SECOND;
 #[derive(Default)]
 pub(super) struct Network {
     links: Links,
-    listeners: BTreeMap<SocketAddr, ListenerState>,
+    listeners: SortedMap<SocketAddr, ListenerState>,
     connections: Vec<Option<Box<Connection>>>,
     /// The ids of the connections that have an endpoint on each node.
-    by_node: Vec<BTreeSet<u64>>,
+    by_node: Vec<SortedSet<u64>>,
     /// The last ephemeral port assigned on each node, as an offset into the ephemeral range.
     ports: Vec<u16>,
 }
@@ -59,7 +56,7 @@ struct ListenerState {
 impl Network {
     pub(super) fn add_node(&mut self) {
         self.links.add_node();
-        self.by_node.push(BTreeSet::new());
+        self.by_node.push(SortedSet::new());
         self.ports.push(0);
     }
 

@@ -6,11 +6,11 @@ use super::{
     executor::{TaskFuture, TaskRole},
     nodes, random, trace,
 };
+use collections::SortedMap;
 use instrumentation::hooks::{self, SimulationHooks, set_mutant};
 use std::{
     any::Any,
     cell::RefCell,
-    collections::BTreeMap,
     fmt,
     future::Future,
     ops::Range,
@@ -81,11 +81,11 @@ pub struct SimOutcome<T> {
     pub result: Result<T, SimFailure>,
     /// The hit counts, by name, of `sometimes!` and `reachable!` sites, of `buggify!` sites that fired, and of the
     /// enabled mutant.
-    pub reached: BTreeMap<&'static str, u64>,
+    pub reached: SortedMap<&'static str, u64>,
     /// The number of times each mutant yielded a different value than the correct code.
-    pub diverged: BTreeMap<&'static str, u64>,
+    pub diverged: SortedMap<&'static str, u64>,
     /// The number of injected faults of each kind.
-    pub faults: BTreeMap<&'static str, u64>,
+    pub faults: SortedMap<&'static str, u64>,
 }
 
 /// The reason why a scenario did not return.

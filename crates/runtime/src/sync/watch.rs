@@ -3,8 +3,8 @@
 //! It replaces tokio's `watch`, whose wake-up order depends on a process-wide random source. It is used in both real
 //! and simulated execution, and by openraft.
 
+use collections::SortedMap;
 use std::{
-    collections::BTreeMap,
     fmt,
     future::Future,
     ops::Deref,
@@ -39,13 +39,13 @@ struct State {
     senders: usize,
     receivers: usize,
     /// The wakers of the waiting receivers, in FIFO order.
-    waiting: BTreeMap<u64, Waker>,
+    waiting: SortedMap<u64, Waker>,
     last_waiter_id: u64,
 }
 
 /// Creates a channel. The returned receiver treats the initial value as seen.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
-    let state = State { version: 0, senders: 1, receivers: 1, waiting: BTreeMap::new(), last_waiter_id: 0 };
+    let state = State { version: 0, senders: 1, receivers: 1, waiting: SortedMap::new(), last_waiter_id: 0 };
     let shared = Arc::new(Shared { value: RwLock::new(value), state: Mutex::new(state) });
     (Sender(shared.clone()), Receiver { shared, seen: 0 })
 }
@@ -73,7 +73,7 @@ impl<T> Shared<T> {
     /// Applies `change` under the lock. If it returns `true`, wakes all waiters after releasing the lock.
     fn wake_after(&self, change: impl FnOnce(&mut State) -> bool) {
         let mut state = self.state();
-        let waiting = if change(&mut state) { std::mem::take(&mut state.waiting) } else { BTreeMap::new() };
+        let waiting = if change(&mut state) { std::mem::take(&mut state.waiting) } else { SortedMap::new() };
         drop(state);
         waiting.into_values().for_each(Waker::wake);
     }

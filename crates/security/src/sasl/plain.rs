@@ -6,17 +6,17 @@ use crate::{
     settings::{SecurityConfigError, SecuritySettings},
 };
 use aws_lc_rs::digest::{Digest, SHA256, digest};
-use std::collections::BTreeMap;
+use collections::SortedMap;
 
 /// The hash of each user's password, so that a comparison takes the same time for every length.
-pub(super) struct PlainUsers(BTreeMap<String, Digest>);
+pub(super) struct PlainUsers(SortedMap<String, Digest>);
 
 impl PlainUsers {
     /// Reads the options `user_<name>="<password>"`.
     pub(super) fn load(settings: &SecuritySettings) -> Result<Self, SecurityConfigError> {
         let options = jaas::options(settings, PLAIN)?;
         let user = |(key, password): (&String, &String)| Some((key.strip_prefix("user_")?.to_owned(), hash(password)));
-        let users: BTreeMap<_, _> = options.iter().filter_map(user).collect();
+        let users: SortedMap<_, _> = options.iter().filter_map(user).collect();
         if users.is_empty() {
             let key = settings.prefixed("plain.sasl.jaas.config").unwrap_or_default();
             return Err(settings.error(&key, "has no user: write PlainLoginModule required user_NAME=\"PASSWORD\";"));

@@ -2,8 +2,8 @@
 
 use super::{Evidence, listed};
 use crate::journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part, Process};
+use collections::SortedSet;
 use protocol::{api, error_code::ErrorCode};
-use std::collections::BTreeSet;
 
 /// How many lines are shown from the start of a long listing, and from its end.
 const HEAD_LINES: usize = 12;
@@ -31,7 +31,7 @@ impl Evidence<'_> {
     fn concerning<'a>(&'a self, id: &'a str, all: impl Iterator<Item = &'a Entry>) -> impl Iterator<Item = &'a Entry> {
         let input = self.journal.written.get(id);
         // The processes that have the record and have not committed it, and those that have it in an open transaction.
-        let (mut holding, mut open) = (BTreeSet::<Process>::new(), BTreeSet::<Process>::new());
+        let (mut holding, mut open) = (SortedSet::<Process>::new(), SortedSet::<Process>::new());
         all.filter(move |entry| {
             let exchange = match &entry.what {
                 EntryKind::Exchange(exchange) => exchange,

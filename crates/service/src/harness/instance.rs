@@ -9,17 +9,14 @@ use crate::{
     journal::EntryKind,
 };
 use client::{Admin, ClientError, Cluster, cluster::ConnectionPurpose};
+use collections::{SortedMap, SortedSet};
 use protocol::messages::{GroupId, LeaveGroupRequest, StrBytes, leave_group_request::MemberIdentity};
 use runtime::{
     sync::{ShutdownTrigger, shutdown},
     task, time,
 };
 use sim::external::ServiceProgress;
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// How long a process may take to shut down after SIGTERM, as with `docker stop`.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
@@ -138,7 +135,7 @@ async fn expire(shared: &Shared, instance: usize, cluster: &Cluster, is_dead: bo
     let (members, ids) = shared.update(|state| {
         state.journal.release(instance);
         let own = state.traffic.producers.iter().filter(|(_, owner)| is_dead && **owner == instance);
-        let ids: BTreeSet<String> = own.map(|(id, _)| id.clone()).collect();
+        let ids: SortedSet<String> = own.map(|(id, _)| id.clone()).collect();
         state.traffic.producers.retain(|id, _| !ids.contains(id));
         (state.traffic.members.remove(&instance).unwrap_or_default(), ids)
     });
@@ -161,8 +158,8 @@ async fn expire(shared: &Shared, instance: usize, cluster: &Cluster, is_dead: bo
 }
 
 /// Returns whether any transaction was open.
-async fn abort_transactions(admin: &Admin, ids: &BTreeSet<String>) -> Result<bool, ClientError> {
-    let mut open = BTreeSet::new();
+async fn abort_transactions(admin: &Admin, ids: &SortedSet<String>) -> Result<bool, ClientError> {
+    let mut open = SortedSet::new();
     for (id, described) in admin.describe_transactions(ids).await {
         open.extend((described?.state == ONGOING).then_some(id));
     }
@@ -174,9 +171,9 @@ async fn abort_transactions(admin: &Admin, ids: &BTreeSet<String>) -> Result<boo
 async fn remove_members(
     cluster: &Cluster,
     admin: &Admin,
-    members: &BTreeSet<(String, String)>,
+    members: &SortedSet<(String, String)>,
 ) -> Result<bool, ClientError> {
-    let mut groups = BTreeMap::<String, Vec<MemberIdentity>>::new();
+    let mut groups = SortedMap::<String, Vec<MemberIdentity>>::new();
     for (group, member) in members {
         let identity = MemberIdentity::default().with_member_id(StrBytes::from_string(member.clone()));
         groups.entry(group.clone()).or_default().push(identity);

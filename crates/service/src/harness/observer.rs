@@ -9,6 +9,7 @@ use crate::{
     oracle::{self, Breach, Comparison, Observation, QUIET_WHEN_COMPLETE, inputs_in},
 };
 use client::{Admin, Cluster};
+use collections::SortedSet;
 use protocol::wording::counted_as;
 use runtime::{task, time};
 use scenario::OutputCounts;
@@ -16,7 +17,7 @@ use sim::{
     external::{ServiceProgress, ServiceSummary, UNUSABLE},
     run::{FailureKind, RecordTimes, RunFailure, ServiceResult},
 };
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often the output is read again while the verdict waits for it.
@@ -46,7 +47,7 @@ pub async fn run(shared: Arc<Shared>) {
 
 /// Makes the cluster create its internal topics now, or the service's client would back off for a second.
 async fn load_coordinators(cluster: &Cluster) {
-    let (admin, names) = (Admin::new(cluster.clone(), ADMIN_TIMEOUT), BTreeSet::from(["gregor".to_owned()]));
+    let (admin, names) = (Admin::new(cluster.clone(), ADMIN_TIMEOUT), SortedSet::from(["gregor".to_owned()]));
     admin.list_group_offsets(&names).await;
     admin.describe_transactions(&names).await;
 }
@@ -254,7 +255,7 @@ impl Shared {
             .exchanges()
             .filter(|(_, it)| it.api.key == protocol::api::PRODUCE)
             .flat_map(|(_, it)| &it.parts);
-        let written: BTreeSet<&str> = parts.map(|part| &*part.tp.topic).collect();
+        let written: SortedSet<&str> = parts.map(|part| &*part.tp.topic).collect();
         match written.into_iter().find(|topic| !self.service.output.iter().any(|output| output == topic)) {
             _ if self.service.output.is_empty() && !observation.outputs.is_empty() => {
                 "no line of --effects has the id of an input: print the ids, or judge an aggregate with --check".into()
@@ -309,7 +310,7 @@ fn record_times(evidence: &Evidence<'_>) -> RecordTimes {
         all.sort_by(f64::total_cmp);
         all
     };
-    let lost: BTreeSet<&String> = comparison.lost.iter().map(|lost| &lost.id).collect();
+    let lost: SortedSet<&String> = comparison.lost.iter().map(|lost| &lost.id).collect();
     RecordTimes {
         acknowledged: seconds(&mut journal.written.values().map(|input| input.at)),
         consumed: seconds(&mut journal.deliveries.values().map(|(at, _)| *at)),

@@ -7,10 +7,11 @@ use crate::{
     oracle::{Observation, Output},
 };
 use client::{Cluster, Consumer, ConsumerOptions, IsolationLevel, PartitionIndex, PartitionName};
+use collections::SortedSet;
 use runtime::time;
 use scenario::EFFECTS;
 use serde_json::json;
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// How long `setup`, `effects` or `check` may run.
 const TOOL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -56,7 +57,7 @@ impl Shared {
     }
 
     fn effect(&self, line: &str) -> Output {
-        let (mut ids, journal) = (BTreeSet::new(), &self.state.lock().journal);
+        let (mut ids, journal) = (SortedSet::new(), &self.state.lock().journal);
         input::scan(line.as_bytes(), &mut ids);
         ids.retain(|id| journal.ids.contains(id) || journal.aborted.contains(id));
         Output { topic: EFFECTS.into(), partition: 0, ids: ids.into_iter().collect() }

@@ -5,6 +5,7 @@ use crate::{
     journal::{EntryKind, Exchange, ExchangeKind, Fate, Journal, Part, PartitionProgress, Process},
 };
 use client::PartitionName;
+use collections::{SortedMap, SortedSet};
 use protocol::{
     api::{self, Api, ApiKey},
     error_code::ErrorCode,
@@ -18,10 +19,7 @@ use proxy::{
 };
 use scenario::{Scenario, condition::Measure};
 use sim::external::ServiceProfile;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// The most bytes that a batch may decompress to.
 const BATCH_BYTES_MAX: usize = 64 << 20;
@@ -62,7 +60,7 @@ pub struct RequestNote {
     group: Option<String>,
     transactional_id: Option<String>,
     /// Where a Fetch starts in each partition of the input.
-    fetch_offsets: BTreeMap<PartitionName, i64>,
+    fetch_offsets: SortedMap<PartitionName, i64>,
 }
 
 #[derive(Default)]
@@ -70,14 +68,14 @@ pub struct Traffic {
     outputs: Vec<String>,
     conditions: Vec<Measure>,
     /// The number of requests (`true`) or responses of each API, and the instance of the latest.
-    counts: BTreeMap<(bool, ApiKey), (u64, usize)>,
-    carried: BTreeSet<(ApiKey, String)>,
+    counts: SortedMap<(bool, ApiKey), (u64, usize)>,
+    carried: SortedSet<(ApiKey, String)>,
     /// The offsets in each open transaction that concerns the input.
-    open_transactions: BTreeMap<String, Vec<Part>>,
+    open_transactions: SortedMap<String, Vec<Part>>,
     /// The groups and member ids of each instance.
-    pub members: BTreeMap<usize, BTreeSet<(String, String)>>,
+    pub members: SortedMap<usize, SortedSet<(String, String)>>,
     /// The instance that has last initialized each transactional id.
-    pub producers: BTreeMap<String, usize>,
+    pub producers: SortedMap<String, usize>,
     pub first_group: Option<String>,
     profile: ServiceProfile,
 }

@@ -4,6 +4,7 @@
 
 use super::{LOOPBACK, output::OutputTail};
 use crate::gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult};
+use collections::SortedMap;
 use runtime::{
     sync::{Lock, LockRank, mpsc},
     task,
@@ -11,7 +12,6 @@ use runtime::{
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpgid, kill_process, kill_process_group, waitid};
 use scenario::Workload;
 use std::{
-    collections::BTreeMap,
     fs::{self, File},
     io,
     os::unix::process::CommandExt,
@@ -43,8 +43,8 @@ pub struct Processes {
 struct ProcessTable {
     watchdog: Watchdog,
     /// The process group of each running instance, and whether it is shutting down.
-    groups: BTreeMap<usize, (Pid, bool)>,
-    starts: BTreeMap<usize, u32>,
+    groups: SortedMap<usize, (Pid, bool)>,
+    starts: SortedMap<usize, u32>,
 }
 
 impl Processes {
@@ -66,7 +66,7 @@ impl Processes {
             events,
             state: Lock::new(
                 LockRank::ServiceProcesses,
-                ProcessTable { watchdog, groups: BTreeMap::new(), starts: BTreeMap::new() },
+                ProcessTable { watchdog, groups: SortedMap::new(), starts: SortedMap::new() },
             ),
         })
     }

@@ -5,17 +5,14 @@ use crate::{
     jobs::{blame_baseline, failure_name},
     search::{Plan, Planner, STALLED, Stage},
 };
+use collections::{SortedMap, SortedSet};
 use scenario::{EFFECTS, Scenario};
 use sim::{
     external::{ServiceSummary, UNUSABLE},
     run::{FailureKind, RunFailure, RunOutcome},
     search::driver::JobResult,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 /// A cluster that has lost this much time against the wall clock may itself have made the service's requests time out.
 const LAG_SECONDS_MAX: f64 = 10.0;
@@ -130,9 +127,9 @@ pub struct ServiceSearchReport {
     /// The runs that have finished, in that order.
     pub runs: Vec<SearchedRun>,
     /// The names of the runs that are under way, by number.
-    pub(super) unfinished: BTreeMap<usize, String>,
+    pub(super) unfinished: SortedMap<usize, String>,
     /// The number of plans of each stage, or `None` if only the time limits it.
-    pub planned: BTreeMap<Stage, Option<usize>>,
+    pub planned: SortedMap<Stage, Option<usize>>,
     /// The names of the plans without which the search does not pass.
     pub(super) required: Vec<String>,
     /// What the search does not try, and how to include it.
@@ -146,8 +143,8 @@ impl ServiceSearchReport {
             name,
             title,
             runs: Vec::new(),
-            unfinished: BTreeMap::new(),
-            planned: BTreeMap::new(),
+            unfinished: SortedMap::new(),
+            planned: SortedMap::new(),
             required: Vec::new(),
             left_out: Vec::new(),
         }
@@ -176,7 +173,7 @@ impl ServiceSearchReport {
 
     /// Returns the index of the first run with each kind of failure. A stall comes last.
     pub fn distinct_failures(&self) -> Vec<usize> {
-        let (mut seen, name) = (BTreeSet::new(), |index: &usize| failure_name(&self.runs[*index].done.outcome));
+        let (mut seen, name) = (SortedSet::new(), |index: &usize| failure_name(&self.runs[*index].done.outcome));
         let mut all: Vec<usize> =
             (0..self.runs.len()).filter(|index| self.runs[*index].is_failure() && seen.insert(name(index))).collect();
         all.sort_by_key(|index| name(index) == Some(STALLED));
@@ -190,7 +187,7 @@ impl ServiceSearchReport {
 
     /// Returns the first warning of each kind.
     pub fn warnings(&self) -> Vec<String> {
-        let (mut kinds, mut all) = (BTreeSet::new(), Vec::new());
+        let (mut kinds, mut all) = (SortedSet::new(), Vec::new());
         for run in &self.runs {
             let warnings = run.done.outcome.service.iter().flat_map(|summary| &summary.warnings);
             let new = warnings.filter(|warning| kinds.insert(warning.rsplit(' ').take(4).collect::<Vec<_>>()));

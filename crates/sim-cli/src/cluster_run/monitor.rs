@@ -6,6 +6,7 @@
 
 use broker::group_coordinator::{OFFSETS_TOPIC, partition_for};
 use client::{ClientError, Connection, ConnectionOptions, PartitionName};
+use collections::SortedMap;
 use protocol::{
     ids::{LeaderEpoch, PartitionIndex, TopicId},
     messages::{
@@ -19,7 +20,7 @@ use runtime::{
     task, time,
 };
 use sim::scenario::{PartitionView, condition::Measure};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use supervisor::{LocalCluster, LocalNode, SupervisorError};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -37,13 +38,13 @@ struct PartitionState {
 /// Pure. What the brokers have reported.
 #[derive(Debug, Default)]
 pub struct ObservedCluster {
-    partitions: BTreeMap<PartitionName, PartitionState>,
+    partitions: SortedMap<PartitionName, PartitionState>,
     /// The latest leader of each partition, also while it has none, and the number of times that it got another.
-    leaders: BTreeMap<PartitionName, (i32, u64)>,
+    leaders: SortedMap<PartitionName, (i32, u64)>,
     /// The highest high watermark of each partition whose high watermark a condition has asked for.
-    high_watermarks: BTreeMap<PartitionName, Option<i64>>,
+    high_watermarks: SortedMap<PartitionName, Option<i64>>,
     /// For each broker: when the request for its latest report was sent, and the unfenced brokers in it.
-    reports: BTreeMap<i32, (time::Instant, Vec<i32>)>,
+    reports: SortedMap<i32, (time::Instant, Vec<i32>)>,
 }
 
 impl ObservedCluster {

@@ -1,8 +1,9 @@
 //! The processes of a run, and what its steps have done to them.
 
 use client::Cluster;
+use collections::SortedSet;
 use runtime::sync::AsyncMutex;
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 use supervisor::{LocalCluster, Supervisor};
 
 /// Starts, kills and pauses the nodes. Clones share them.
@@ -18,8 +19,8 @@ pub struct Nodes {
 
 #[derive(Default)]
 struct NodesState {
-    killed: BTreeSet<i32>,
-    paused: BTreeSet<i32>,
+    killed: SortedSet<i32>,
+    paused: SortedSet<i32>,
 }
 
 impl Nodes {
@@ -78,7 +79,7 @@ impl Nodes {
     }
 
     /// Returns the nodes that have been killed at least once.
-    pub async fn killed(&self) -> BTreeSet<i32> {
+    pub async fn killed(&self) -> SortedSet<i32> {
         self.state.lock().await.killed.clone()
     }
 }

@@ -8,13 +8,14 @@ use super::{
 };
 use cli::output::{CliError, OutputFormat};
 use client::PartitionName;
+use collections::SortedSet;
 use runtime::{sync, task, time};
 use sim::{
     scenario::{PartitionView, Scenario},
     workloads::{self, ClientHosts, RunningClients},
     world::WorkloadClient,
 };
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// The time for each phase outside the timeline. It allows for slow hosts and for the start of several JVMs.
 pub(super) const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -87,7 +88,7 @@ pub async fn play(scenario: &Scenario, nodes: &Nodes, format: OutputFormat) -> R
     let mut played = PlayedRun { began_at: log.began_at.as_nanos(), timeline: steps.await?, ..PlayedRun::default() };
     played.unsettled = settle(&player, running, &mut played).await.err();
     played.leader_changes = leader_changes() - changes_in_setup;
-    let killed: BTreeSet<i32> = nodes.killed().await;
+    let killed: SortedSet<i32> = nodes.killed().await;
     let was_killed = |view: &PartitionView| view.replicas.iter().all(|id| killed.contains(id));
     played.killed_all_replicas = monitor.observed().partitions().any(|(_, view)| was_killed(view));
     Ok(played)

@@ -1,6 +1,7 @@
 //! Plays a timeline on real processes. Each step, and each repetition of one, is a task, so none delays another.
 
 use super::{EventLog, TICK, monitor::ClusterMonitor, nodes::Nodes};
+use collections::{SortedMap, SortedSet};
 use runtime::{
     sync::{self, Lock, LockRank, ShutdownTrigger},
     task, time,
@@ -10,22 +11,19 @@ use sim::{
     operations,
     scenario::{AdminOperation, ClusterView, NodeSelector, Scenario, TimelineStep, condition::StepCondition},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 /// What the steps of a timeline did.
 #[derive(Clone, Debug, Default)]
 pub struct TimelineResult {
     /// The number of faults started, by kind. A step counts once for each of its nodes and repetitions.
-    pub faults: BTreeMap<String, u64>,
+    pub faults: SortedMap<String, u64>,
     /// Each step that did not happen and is not optional, with the reason.
     pub failed_steps: Vec<String>,
     /// Each optional step that did not happen, with the reason.
     pub omitted_steps: Vec<String>,
     /// The indexes of the steps that have begun, or never will.
-    begun: BTreeSet<usize>,
+    begun: SortedSet<usize>,
 }
 
 impl TimelineResult {

@@ -3,8 +3,9 @@
 use super::{EXIT_COVERAGE_MISSED, cli_error};
 use crate::progress::Progress;
 use cli::output::{self, CliError, OutputFormat};
+use collections::SortedMap;
 use sim::batch::auto_mutants::{AutoMutantTest, MutantResult, crate_of};
-use std::{collections::BTreeMap, process::ExitCode, sync::OnceLock};
+use std::{process::ExitCode, sync::OnceLock};
 
 /// The number of characters of a mutant's code that the table shows.
 const CODE_WIDTH: usize = 60;
@@ -47,7 +48,7 @@ impl AutoArgs {
 
 /// Returns the table of results by file and by crate, the list of survivors, and the totals.
 fn report(results: &[MutantResult], seeds: u64) -> String {
-    let mut files: BTreeMap<&str, [usize; 4]> = BTreeMap::new();
+    let mut files: SortedMap<&str, [usize; 4]> = SortedMap::new();
     let (mut crates, mut total) = (files.clone(), [0; 4]);
     for result in results {
         files.entry(result.file).or_default()[result.verdict as usize] += 1;

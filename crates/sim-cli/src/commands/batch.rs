@@ -11,6 +11,7 @@ use super::{
 };
 use crate::progress::Progress;
 use cli::output::{self, CliError, OutputFormat};
+use collections::SortedMap;
 use runtime::{task::block_on_real, time};
 use service::jobs;
 use sim::{
@@ -22,7 +23,7 @@ use sim::{
         token::{ReplayToken, SimJob},
     },
 };
-use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode};
 
 /// The exit code when fewer runs finished than were requested.
 pub const EXIT_TOO_FEW_RUNS: u8 = 7;
@@ -211,7 +212,7 @@ impl BatchArgs {
                 document["coverage"] = serde_json::json!(coverage.names);
             }
             if self.hashes {
-                document["hashes"] = serde_json::json!(hashes.collect::<BTreeMap<_, _>>());
+                document["hashes"] = serde_json::json!(hashes.collect::<SortedMap<_, _>>());
             }
             return output::print_json(&document);
         }
@@ -228,7 +229,7 @@ impl BatchArgs {
     fn record_failures(&self, report: &mut BatchReport<'_>) -> Result<(), CliError> {
         let rerun = report.runs.iter().filter(|run| !run.has_service()).map(|run| &run.done.job);
         report.earlier_folders = folder::remove_superseded(&self.out, rerun).map_err(cli_error)?;
-        let mut folders = BTreeMap::<SimJob, PathBuf>::new();
+        let mut folders = SortedMap::<SimJob, PathBuf>::new();
         for job in worth_recording(report) {
             let path = folder::free_path(&self.out, job, |path| folders.values().any(|taken| taken == path));
             folders.insert(job.clone(), path);

@@ -1,6 +1,7 @@
 //! Pure. The results of `gregor sim run` and `gregor sim sweep` as text, Markdown and JSON.
 
 use super::results::{self, OutcomeTable, counted, escape_markdown, wrap};
+use collections::{SortedMap, SortedSet};
 use serde_json::{Value, json};
 use sim::{
     batch::{self, folder, selection::SelectedScenario},
@@ -11,10 +12,7 @@ use sim::{
         token::{ReplayToken, SWARM},
     },
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-};
+use std::path::PathBuf;
 
 /// The most seeds of one variant that get a row each.
 const SEED_ROWS_MAX: usize = 5;
@@ -185,7 +183,7 @@ impl<'a> BatchReport<'a> {
     pub fn failures(&self) -> Vec<Vec<&FinishedRun<'a>>> {
         let mut all = Vec::new();
         for runs in self.variants() {
-            let mut groups = BTreeMap::<_, Vec<_>>::new();
+            let mut groups = SortedMap::<_, Vec<_>>::new();
             for run in runs.iter().filter(|run| run.done.has_failed()) {
                 let name = run.done.outcome.failure.as_ref().map(|failure| &failure.name);
                 groups.entry((run.status(), name, run.done.other_hash.is_some())).or_default().push(run);
@@ -238,14 +236,14 @@ impl<'a> BatchReport<'a> {
                 generated += runs.iter().map(|run| run.done.outcome.omitted_steps.len()).sum::<usize>();
                 continue;
             }
-            let mut steps = BTreeMap::<_, Vec<_>>::new();
+            let mut steps = SortedMap::<_, Vec<_>>::new();
             for run in runs {
                 run.done.outcome.omitted_steps.iter().for_each(|step| steps.entry(step).or_default().push(run));
             }
             steps.values_mut().for_each(|runs| runs.dedup_by_key(|run| run.done.job.seed));
             sentences.extend(steps.iter().map(|(step, runs)| format!("Omitted in {}: {step}.", describe_runs(runs))));
         }
-        let mut withheld = BTreeMap::<&str, u64>::new();
+        let mut withheld = SortedMap::<&str, u64>::new();
         for (kind, count) in self.runs.iter().flat_map(|run| &run.done.outcome.withheld_faults) {
             *withheld.entry(kind).or_default() += count;
         }
@@ -265,8 +263,8 @@ impl<'a> BatchReport<'a> {
     }
 
     /// Returns how often each kind of fault was injected.
-    fn injected_faults(&self) -> BTreeMap<&str, u64> {
-        let mut injected: BTreeMap<&str, u64> = fault::ALL.iter().map(|spec| (spec.name, 0)).collect();
+    fn injected_faults(&self) -> SortedMap<&str, u64> {
+        let mut injected: SortedMap<&str, u64> = fault::ALL.iter().map(|spec| (spec.name, 0)).collect();
         for (kind, count) in self.runs.iter().flat_map(|run| &run.done.outcome.faults) {
             *injected.entry(kind).or_default() += count;
         }
@@ -274,8 +272,8 @@ impl<'a> BatchReport<'a> {
     }
 
     /// Returns the number of runs in which each exemption applied.
-    fn exemptions(&self) -> BTreeMap<&str, u64> {
-        let mut runs = BTreeMap::<&str, u64>::new();
+    fn exemptions(&self) -> SortedMap<&str, u64> {
+        let mut runs = SortedMap::<&str, u64>::new();
         for name in self.runs.iter().flat_map(|run| run.done.outcome.exemptions.keys()) {
             *runs.entry(name).or_default() += 1;
         }
@@ -312,7 +310,7 @@ impl<'a> BatchReport<'a> {
         for runs in self.variants().filter(|runs| runs[0].has_service()) {
             text += &format!("{}: failed {} of {}\n", runs[0].name(), failed(runs), runs.len());
             let warnings = runs.iter().filter_map(|run| run.done.outcome.service.as_ref()).flat_map(|it| &it.warnings);
-            let warnings: BTreeSet<&String> = warnings.collect();
+            let warnings: SortedSet<&String> = warnings.collect();
             text.extend(warnings.into_iter().map(|warning| wrap(&format!("Warning: {warning}."), "")));
         }
         let misses_outage = |done: &JobResult| done.outcome.missed.iter().any(|missed| missed.name.is_time());

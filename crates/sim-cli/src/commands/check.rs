@@ -7,6 +7,7 @@ use super::{
     runner::RunCounter,
 };
 use cli::output::{self, CliError, OutputFormat};
+use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
 use runtime::task::block_on_real;
 use serde_json::{Value, json};
@@ -24,7 +25,6 @@ use sim::{
 };
 use std::{
     cmp::Reverse,
-    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -273,7 +273,7 @@ fn table(rows: &[CheckedFailure]) -> OutcomeTable {
 
 /// Returns a line for each reason for which failures did not run.
 fn not_run(rows: &[CheckedFailure]) -> Vec<String> {
-    let mut names: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
+    let mut names: SortedMap<&String, Vec<&str>> = SortedMap::new();
     for StandardFailure { name, scenario } in rows.iter().map(|row| &row.failure) {
         if let Err(reason) = scenario {
             names.entry(reason).or_default().push(name);

@@ -6,6 +6,7 @@ use client::{
     admin::{ConfigEntry, ConfigResource},
     cluster::Cluster,
 };
+use collections::SortedMap;
 use protocol::messages::{
     DescribeQuorumRequest,
     describe_quorum_request::{PartitionData, TopicData},
@@ -21,7 +22,6 @@ use sim::{
     },
 };
 use std::{
-    collections::BTreeMap,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -104,12 +104,12 @@ async fn observe(session: &Session) -> Result<ObservedCluster, CliError> {
     let Session { cluster, admin, .. } = session;
     let running = admin.describe_cluster().await?.brokers;
     let first = running.first().ok_or_else(|| CliError::new("the cluster has no running broker"))?.broker_id;
-    let mut brokers: BTreeMap<_, _> = running.into_iter().map(|broker| (broker.broker_id.0, broker.rack)).collect();
+    let mut brokers: SortedMap<_, _> = running.into_iter().map(|broker| (broker.broker_id.0, broker.rack)).collect();
     let listed = admin.list_topics().await?.into_iter().filter(|topic| !topic.is_internal);
     let names: Vec<String> = listed.map(|topic| topic.name).collect();
     let mut resources: Vec<ConfigResource> = names.iter().cloned().map(ConfigResource::Topic).collect();
     resources.push(ConfigResource::Broker(Some(first)));
-    let mut configs = BTreeMap::new();
+    let mut configs = SortedMap::new();
     for described in admin.describe_configs(&resources).await? {
         let owner = match &described.resource {
             ConfigResource::Topic(name) => format!("topic {name}"),
@@ -119,7 +119,7 @@ async fn observe(session: &Session) -> Result<ObservedCluster, CliError> {
         configs.insert(described.resource, described.entries.map_err(unreadable)?);
     }
     let mut topics = Vec::new();
-    let described = if names.is_empty() { BTreeMap::new() } else { admin.describe_topics(&names).await? };
+    let described = if names.is_empty() { SortedMap::new() } else { admin.describe_topics(&names).await? };
     for (name, description) in described {
         let partitions = description.map_err(|error| CliError::new(format!("topic {name}: {error}")))?.partitions;
         // A broker that is down still has its replicas.
@@ -144,7 +144,7 @@ async fn observe(session: &Session) -> Result<ObservedCluster, CliError> {
 }
 
 /// Returns the values that come from one of these sources, without passwords.
-fn set_values(entries: BTreeMap<String, ConfigEntry>, sources: &[i8]) -> BTreeMap<String, String> {
+fn set_values(entries: SortedMap<String, ConfigEntry>, sources: &[i8]) -> SortedMap<String, String> {
     let set = entries.into_iter().filter(|(_, entry)| sources.contains(&entry.source) && !entry.is_sensitive);
     set.filter_map(|(name, entry)| Some((name, entry.value?))).collect()
 }

@@ -3,6 +3,7 @@
 use super::{hexadecimal, parallel};
 use crate::progress::Progress;
 use cli::output::CliError;
+use collections::SortedSet;
 use runtime::{task::block_on_real, time};
 use sim::{
     batch::{folder, pins},
@@ -13,7 +14,7 @@ use sim::{
         token::{ReplayToken, SimJob},
     },
 };
-use std::{cell::RefCell, collections::BTreeSet, path::Path, process::ExitCode, rc::Rc};
+use std::{cell::RefCell, path::Path, process::ExitCode, rc::Rc};
 
 /// The directory of the built-in scenarios in the source tree.
 const SCENARIOS: &str = "scenarios";
@@ -83,9 +84,9 @@ impl RepinArgs {
 }
 
 /// Returns the paths of the named scenarios. The copies that are built into this binary may be out of date.
-fn select_files(names: &[String]) -> Result<BTreeSet<String>, CliError> {
+fn select_files(names: &[String]) -> Result<SortedSet<String>, CliError> {
     let found = glob::glob(&format!("{SCENARIOS}/**/[!.]*.toml")).expect("the pattern is valid");
-    let all: BTreeSet<String> = found
+    let all: SortedSet<String> = found
         .map(|path| Ok(path?.display().to_string()))
         .collect::<Result<_, glob::GlobError>>()
         .map_err(std::io::Error::from)?;
@@ -95,7 +96,7 @@ fn select_files(names: &[String]) -> Result<BTreeSet<String>, CliError> {
     if names.is_empty() {
         return Ok(all);
     }
-    let mut selected = BTreeSet::new();
+    let mut selected = SortedSet::new();
     for name in names {
         let is_named = |path: &&String| {
             path.starts_with(&format!("{SCENARIOS}/{name}/")) || path.ends_with(&format!("/{name}.toml"))

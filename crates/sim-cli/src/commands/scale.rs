@@ -3,9 +3,10 @@
 use super::seed_number;
 use crate::progress::Progress;
 use cli::output::{self, CliError, OutputFormat};
+use collections::SortedSet;
 use serde::Serialize;
 use sim::scale::{ClusterSize, ScaleFigure, ScaleRun};
-use std::{collections::BTreeSet, process::ExitCode};
+use std::process::ExitCode;
 
 /// The arguments of `gregor sim scale`.
 #[derive(clap::Args)]
@@ -37,7 +38,7 @@ impl ScaleArgs {
     /// Runs a cluster of each size, smallest first, and prints the figures.
     pub(super) fn run(self) -> Result<ExitCode, CliError> {
         let Self { brokers, partitions_per_broker, seed, output: format } = self;
-        let sizes: BTreeSet<u32> = brokers.into_iter().collect();
+        let sizes: SortedSet<u32> = brokers.into_iter().collect();
         let progress = Progress::start("scale");
         let mut runs = Vec::new();
         for (done, brokers) in sizes.iter().copied().enumerate() {
@@ -71,7 +72,7 @@ fn rows(runs: &[ScaleRun]) -> Vec<FigureRow> {
     columns.first().into_iter().flatten().enumerate().map(row).collect()
 }
 
-fn print_table(sizes: &BTreeSet<u32>, figures: &[FigureRow]) {
+fn print_table(sizes: &SortedSet<u32>, figures: &[FigureRow]) {
     let columns: Vec<String> = sizes.iter().map(|brokers| format!("{brokers} BROKERS")).collect();
     let headings: Vec<&str> = ["PERIOD", "FIGURE"].into_iter().chain(columns.iter().map(String::as_str)).collect();
     let cell = |value: &Option<f64>| match value {

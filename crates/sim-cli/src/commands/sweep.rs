@@ -6,6 +6,7 @@ use super::{
     services::{self, arguments::ServiceArgs},
 };
 use cli::output::CliError;
+use collections::SortedSet;
 use runtime::{task::block_on_real, time};
 use service::sweep::SearchLimits;
 use sim::{
@@ -21,7 +22,7 @@ use sim::{
         token::{SWARM, SimJob},
     },
 };
-use std::{collections::BTreeSet, process::ExitCode};
+use std::process::ExitCode;
 
 /// The number of seeds in a sweep of generated scenarios if neither `--seeds` nor `--for` is given.
 const DEFAULT_SEEDS: u64 = 100;
@@ -127,7 +128,7 @@ impl SimRunArgs {
         self.batch.map_for_bisect(self.run_scenarios())
     }
 
-    fn seeds_of(&self, selected: &SelectedScenario) -> BTreeSet<u64> {
+    fn seeds_of(&self, selected: &SelectedScenario) -> SortedSet<u64> {
         let own = || selected.scenario.seeds_or_default().into_iter().collect();
         self.seeds.map_or_else(own, |count| (1..=count).collect())
     }

@@ -1,12 +1,12 @@
 //! Runs the first seed of every checked-in scenario, and compares its event log with a snapshot. `make scenarios` runs
 //! all seeds.
 
+use collections::SortedMap;
 use sim::{
     run::{self, RunOptions},
     scenario::Scenario,
 };
 use std::{
-    collections::BTreeMap,
     num::NonZero,
     sync::{
         Mutex,
@@ -19,7 +19,7 @@ use std::{
 fn scenarios_pass_and_event_logs_match_snapshots() {
     let scenarios = code_version::scenarios("../../scenarios").expect("the scenarios are readable");
     let next = AtomicUsize::new(0);
-    let event_logs: Mutex<BTreeMap<&str, String>> = Mutex::default();
+    let event_logs: Mutex<SortedMap<&str, String>> = Mutex::default();
     let worker = || {
         while let Some((name, text)) = scenarios.get(next.fetch_add(1, Ordering::Relaxed)) {
             let scenario = Scenario::parse(text).expect("a checked-in scenario is valid");

@@ -27,11 +27,11 @@
 use super::{offset_map::OffsetMap, transactions::CleanedTransactions};
 use crate::producer_state::{ProducerState, RecentBatches};
 use bytes::BytesMut;
+use collections::SortedMap;
 use protocol::{
     ids::{Offset, ProducerEpoch, ProducerId, WallMillis},
     record_batch::{BatchError, BatchHeader, DecompressedBatch, EndTransactionMarker, RecordView, empty_batch},
 };
-use std::collections::BTreeMap;
 
 /// The batch that must be retained so that a producer's state can be rebuilt from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ enum LastRecord {
 
 /// The last batch of each active producer.
 #[derive(Debug, Default)]
-pub(crate) struct LastRecords(BTreeMap<ProducerId, LastRecord>);
+pub(crate) struct LastRecords(SortedMap<ProducerId, LastRecord>);
 
 impl LastRecords {
     /// Captures the last batches from the current producer state (`UnifiedLog.lastRecordsOfActiveProducers`).

@@ -90,8 +90,8 @@ fn hash(key: &[u8]) -> [u8; HASH_BYTES] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use collections::SortedMap;
     use proptest::prelude::*;
-    use std::collections::BTreeMap;
 
     #[test]
     fn slot_takes_24_bytes_as_in_kafka() {
@@ -103,7 +103,7 @@ mod tests {
         fn offset_map_matches_model_until_full(
             keys in prop::collection::vec(prop::collection::vec(0..4u8, 0..3), 1..80), memory in 0..2000u64, keys_max in 0..100u64,
         ) {
-            let (mut map, mut model) = (OffsetMap::new(memory, 0.9, keys_max), BTreeMap::new());
+            let (mut map, mut model) = (OffsetMap::new(memory, 0.9, keys_max), SortedMap::new());
             prop_assert!(map.slots.len() * SLOT_BYTES <= (memory as usize).max(2 * SLOT_BYTES));
             for (at, key) in keys.iter().enumerate() {
                 let offset = Offset(at as i64 * 3);
@@ -118,7 +118,7 @@ mod tests {
                     prop_assert_eq!(map.get(key), model.get(key).copied());
                 }
             }
-            let distinct: std::collections::BTreeSet<_> = keys.iter().collect();
+            let distinct: collections::SortedSet<_> = keys.iter().collect();
             if memory > 100 * 30 && keys_max as usize >= distinct.len() {
                 prop_assert_eq!(model.len(), distinct.len());
             }

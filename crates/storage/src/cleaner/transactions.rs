@@ -6,19 +6,20 @@
 //! index; gregor scans the batches first, so that a lost index cannot make the cleaner replace committed records with
 //! aborted ones.
 
+use collections::{SortedMap, SortedSet};
 use protocol::{
     ids::{Offset, ProducerId},
     record_batch::{BatchHeader, EndTransactionMarker},
     transaction::TransactionResult,
 };
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// The aborted transactions of a log, collected by scanning its batches in order.
 #[derive(Debug, Default)]
 pub(crate) struct AbortedTransactions {
-    ongoing: BTreeMap<ProducerId, Offset>,
+    ongoing: SortedMap<ProducerId, Offset>,
     /// The producer id and marker offset of each aborted transaction, by first offset.
-    aborted: BTreeMap<Offset, (ProducerId, Offset)>,
+    aborted: SortedMap<Offset, (ProducerId, Offset)>,
     has_markers: bool,
 }
 
@@ -64,11 +65,11 @@ pub(crate) struct CleanedTransactions {
     /// Aborted transactions that the pass has not reached yet.
     aborted: VecDeque<(Offset, ProducerId)>,
     /// Aborted transactions whose marker is still ahead, and whether one of their batches was seen.
-    ongoing_aborted: BTreeMap<ProducerId, bool>,
+    ongoing_aborted: SortedMap<ProducerId, bool>,
     /// The producers of committed transactions of which a batch was seen and the marker is still ahead.
-    ongoing_committed: BTreeSet<ProducerId>,
+    ongoing_committed: SortedSet<ProducerId>,
     /// The producers whose first marker from an offset on must be retained, with that offset.
-    retained: BTreeSet<(ProducerId, Offset)>,
+    retained: SortedSet<(ProducerId, Offset)>,
 }
 
 impl CleanedTransactions {

@@ -213,7 +213,7 @@ proptest! {
     #[test]
     fn snapshot_round_trips_and_supports_replay(steps in proptest::collection::vec((0..4i64, 0..3u8, 1..4i32), 0..60), split_at in 0..60usize) {
         let mut state = ProducerState::new(Offset(0));
-        let mut sequences: BTreeMap<i64, (i16, i32)> = BTreeMap::new();
+        let mut sequences: SortedMap<i64, (i16, i32)> = SortedMap::new();
         let mut headers = Vec::new();
         let mut offset = 0;
         for (producer, kind, count) in steps {

@@ -25,12 +25,13 @@ use crate::{
     stray::{StrayCopy, for_each_chunk},
     transaction_index::{TXN_INDEX, salvage},
 };
+use collections::SortedSet;
 use protocol::ids::{Offset, TopicPartition};
 use runtime::{
     disk::{Disk, File, OpenMode},
     task,
 };
-use std::{collections::BTreeSet, ops::Range};
+use std::ops::Range;
 
 /// A defect that recovery must repair before it can load the log.
 #[derive(Clone, Debug)]
@@ -194,7 +195,7 @@ impl Repair<'_> {
     fn lost_aborts(&self, offsets: Range<Offset>, kept: &[ValidRun]) -> Result<Vec<AbortedTransaction>, LogError> {
         let files = self.disk.list(self.directory).map_err(|error| LogError::io("list", self.directory, error))?;
         let base_of = |name: &str| name.strip_suffix(TXN_INDEX)?.strip_suffix('.')?.parse().ok().map(Offset);
-        let bases: BTreeSet<Offset> = files.iter().filter_map(|file| base_of(&file.name)).collect();
+        let bases: SortedSet<Offset> = files.iter().filter_map(|file| base_of(&file.name)).collect();
         let mut lost = Vec::new();
         for base in bases.range(..offsets.start).next_back().into_iter().chain(bases.range(offsets.start..)) {
             if *base < offsets.end {

@@ -8,12 +8,13 @@ use crate::{
     producer_state::{AbortedTransaction, ProducerState},
     segment::{BatchSpan, Segment, corrupt, stem},
 };
+use collections::SortedSet;
 use protocol::{
     ids::{Offset, WallMillis},
     record_batch::{EndTransactionMarker, check_crc},
 };
 use runtime::disk::{Disk, OpenMode};
-use std::{collections::BTreeSet, ops::RangeInclusive};
+use std::ops::RangeInclusive;
 
 /// Returns the producer snapshot at `offset`, or `None` if it is missing or unreadable.
 pub(crate) fn read_snapshot(
@@ -115,7 +116,7 @@ impl Log {
         let mut removed = self.remove_snapshots(|offset| offset > end)?;
         self.producers = load_producers(self, now)?;
         let latest = self.snapshots.last().copied();
-        let bases: BTreeSet<Offset> = self.segments.iter().map(|segment| segment.base_offset).collect();
+        let bases: SortedSet<Offset> = self.segments.iter().map(|segment| segment.base_offset).collect();
         removed |= self.remove_snapshots(|offset| !bases.contains(&offset) && Some(offset) != latest)?;
         Ok(removed)
     }

@@ -2,6 +2,7 @@
 //! compaction.
 
 use crate::support::*;
+use collections::{SortedMap, SortedSet};
 use gregor_storage::{
     CleanError, CleanedSegment, CleanerConfig, Log, LogCompaction, LogConfig, LogError, RecoveryMode,
 };
@@ -19,10 +20,7 @@ use runtime::{
         now_ns, sleep_until_ns,
     },
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    future::Future,
-};
+use std::future::Future;
 
 const DELETE_RETENTION_MS: i64 = 500;
 
@@ -78,8 +76,8 @@ fn data(stored: &[StoredBatch]) -> impl Iterator<Item = (&StoredBatch, &Record)>
 }
 
 /// Returns the offsets of aborted records, determined from the transaction markers that follow them.
-fn aborted(stored: &[StoredBatch]) -> BTreeSet<Offset> {
-    let (mut aborted_offsets, mut open): (BTreeSet<Offset>, BTreeMap<ProducerId, Vec<Offset>>) = Default::default();
+fn aborted(stored: &[StoredBatch]) -> SortedSet<Offset> {
+    let (mut aborted_offsets, mut open): (SortedSet<Offset>, SortedMap<ProducerId, Vec<Offset>>) = Default::default();
     for batch in stored.iter().filter(|batch| batch.header.is_transactional()) {
         let pending = open.entry(batch.header.producer_id).or_default();
         if !batch.header.is_control() {
@@ -95,7 +93,7 @@ fn aborted(stored: &[StoredBatch]) -> BTreeSet<Offset> {
 }
 
 /// Returns the latest record of each key, excluding aborted records.
-fn latest_records(stored: &[StoredBatch]) -> BTreeMap<Key, Record> {
+fn latest_records(stored: &[StoredBatch]) -> SortedMap<Key, Record> {
     let aborted = aborted(stored);
     let visible = data(stored).filter(|(_, record)| !aborted.contains(&record.offset));
     visible
@@ -104,7 +102,7 @@ fn latest_records(stored: &[StoredBatch]) -> BTreeMap<Key, Record> {
 }
 
 /// Like [`latest_records`], but without tombstones.
-fn values(stored: &[StoredBatch]) -> BTreeMap<Key, Record> {
+fn values(stored: &[StoredBatch]) -> SortedMap<Key, Record> {
     latest_records(stored).into_iter().filter(|(_, record)| record.value.is_some()).collect()
 }
 
@@ -212,7 +210,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 struct CompactionHistory {
     now: i64,
     /// The time at which a compaction first saw each tombstone.
-    tombstone_seen_at: BTreeMap<Offset, i64>,
+    tombstone_seen_at: SortedMap<Offset, i64>,
     compactions: usize,
 }
 
@@ -305,11 +303,11 @@ fn check_compacted(
     };
     assert_eq!(beyond(after), beyond(before));
     // Every retained record is identical to the original.
-    let records_before: BTreeMap<Offset, &Record> = data(before).map(|(_, record)| (record.offset, record)).collect();
+    let records_before: SortedMap<Offset, &Record> = data(before).map(|(_, record)| (record.offset, record)).collect();
     for (_, record) in data(after) {
         assert_eq!(records_before.get(&record.offset), Some(&record));
     }
-    let headers: BTreeMap<Offset, &StoredBatch> =
+    let headers: SortedMap<Offset, &StoredBatch> =
         before.iter().map(|batch| (batch.header.base_offset, batch)).collect();
     for batch in after {
         let old_header = headers[&batch.header.base_offset].header;
@@ -331,16 +329,16 @@ fn check_compacted(
 
 /// Asserts that each key has at most one record below the end of the compacted range.
 fn check_duplicates(after: &[StoredBatch], end: Offset) {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for (_, record) in data(after).filter(|(_, record)| record.offset < end) {
         assert!(seen.insert(record.key.clone()), "{record:?} must be the only record of its key");
     }
 }
 
 fn check_tombstones(before: &[StoredBatch], after: &[StoredBatch], end: Offset, history: &mut CompactionHistory) {
-    let (retained, aborted) = (data(after).map(|(_, record)| record.offset).collect::<BTreeSet<_>>(), aborted(before));
+    let (retained, aborted) = (data(after).map(|(_, record)| record.offset).collect::<SortedSet<_>>(), aborted(before));
     let in_range = data(before).filter(|(_, record)| record.offset < end && !aborted.contains(&record.offset));
-    let newest: BTreeMap<_, _> = in_range.clone().map(|(_, record)| (&record.key, record.offset)).collect();
+    let newest: SortedMap<_, _> = in_range.clone().map(|(_, record)| (&record.key, record.offset)).collect();
     // The delete horizon is per batch, so it is set only once the whole batch is in the compacted range.
     let whole = in_range.filter(|(batch, _)| batch.header.last_offset() < end);
     for (_, record) in whole.filter(|(_, record)| record.value.is_none()) {
@@ -370,7 +368,7 @@ fn check_transactions(before: &[StoredBatch], after: &[StoredBatch], end: Offset
     let aborted_offsets = aborted(before);
     assert!(data(after).all(|(_, record)| record.offset >= end || !aborted_offsets.contains(&record.offset)));
     let open = |stored: &[StoredBatch]| {
-        let mut open = BTreeMap::new();
+        let mut open = SortedMap::new();
         for batch in stored.iter().filter(|batch| batch.header.is_transactional()) {
             if !batch.header.is_control() {
                 open.entry(batch.header.producer_id).or_insert(batch.header.base_offset);
@@ -513,7 +511,7 @@ async fn run_with_power_loss(
 
 #[test]
 fn segment_swap_is_atomic_under_power_loss() {
-    let (mut seed, mut found, mut interrupted) = (0, BTreeMap::new(), 0);
+    let (mut seed, mut found, mut interrupted) = (0, SortedMap::new(), 0);
     for draw in 0..40 {
         for fail_at in 1.. {
             seed += 1;

@@ -2,6 +2,7 @@
 //! through truncation, deletion, compaction, power loss and the loss of files.
 
 use crate::support::*;
+use collections::{SortedMap, SortedSet};
 use gregor_storage::{
     CleanError, CleanerConfig, Log, LogConfig, LogError, ProducerState, RecoveryMode, producer_state::AppendSource,
 };
@@ -20,7 +21,6 @@ use runtime::{
         now_ns, sleep_until_ns,
     },
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The suffixes of the files that recovery can rebuild, one kind at a time.
 const REBUILDABLE: [&str; 4] = [".txnindex", ".txnchecksum", ".index", ".snapshot"];
@@ -162,12 +162,12 @@ impl Fixture {
     fn assert_fetch_skips_aborted_records(&self, from: Offset, stable: Offset, bytes_max: usize) {
         let read = self.log.read(from, stable, bytes_max, true).expect("offset should be in range");
         let listed = self.log.aborted_transactions(from..read.next_offset).expect("index should be valid");
-        let mut pending: BTreeMap<_, _> = listed.iter().map(|entry| (entry.first_offset, entry.producer_id)).collect();
-        let mut aborted = BTreeSet::new();
+        let mut pending: SortedMap<_, _> = listed.iter().map(|entry| (entry.first_offset, entry.producer_id)).collect();
+        let mut aborted = SortedSet::new();
         for batch in batches(&read.slice.read().expect("read should succeed")) {
             let (header, bytes): (BatchHeader, _) = batch.expect("batch is complete");
-            while let Some(entry) = pending.first_entry().filter(|entry| *entry.key() <= header.last_offset()) {
-                aborted.insert(entry.remove());
+            while pending.first_key_value().is_some_and(|(first, _)| *first <= header.last_offset()) {
+                aborted.extend(pending.pop_first().map(|(_, producer)| producer));
             }
             if EndTransactionMarker::from_batch(bytes).is_some_and(|marker| !marker.result.is_commit()) {
                 aborted.remove(&header.producer_id);
@@ -317,7 +317,7 @@ fn transaction_index_is_repaired_while_log_is_open() {
         let all = Offset(0)..fixture.high_watermark;
         let before = fixture.log.aborted_transactions(all.clone()).unwrap();
         fixture.corrupt_all(".txnindex", FileCorruption::FlipBit { position: 9, bit: 0 });
-        let mut repaired = BTreeSet::new();
+        let mut repaired = SortedSet::new();
         while let Err(LogError::CorruptTransactionIndex { path, .. }) = fixture.log.aborted_transactions(all.clone()) {
             fixture.log.repair_transaction_index(&path, NOW).unwrap();
             assert!(repaired.insert(path), "one repair is enough");

@@ -8,6 +8,7 @@ use crate::{
     wait_until,
 };
 use client::{ClientError, Connection};
+use collections::SortedMap;
 use futures_util::future::try_join_all;
 use metadata::config::{Properties, PropertyOrigin};
 use node::{Node, NodeConfig};
@@ -16,7 +17,6 @@ use runtime::{disk::Disk, net::Stream, task};
 use rustix::process::{Pid, Signal, kill_process};
 use scenario::FIRST_CONTROLLER;
 use std::{
-    collections::BTreeMap,
     ffi::OsString,
     os::unix::process::CommandExt,
     path::Path,
@@ -49,7 +49,7 @@ impl LocalCluster {
     }
 
     /// Returns the state of each node. Asks the supervisor about the network faults, if there can be any.
-    pub async fn states(&self) -> BTreeMap<i32, NodeState> {
+    pub async fn states(&self) -> SortedMap<i32, NodeState> {
         let supervisor = self.control_address().filter(|_| self.has_proxy()).map(ControlClient::new);
         if let Some(supervisor) = supervisor
             && let Ok(states) = supervisor.states().await
@@ -143,7 +143,7 @@ impl LocalCluster {
     pub async fn wait_for_restarted(
         &self,
         ids: &[i32],
-        states: &BTreeMap<i32, NodeState>,
+        states: &SortedMap<i32, NodeState>,
     ) -> Result<Vec<i32>, SupervisorError> {
         let mut served = ids.to_vec();
         served.retain(|id| match states.get(id) {
@@ -154,7 +154,7 @@ impl LocalCluster {
         Ok(served)
     }
 
-    pub(crate) fn has_quorum(&self, states: &BTreeMap<i32, NodeState>) -> bool {
+    pub(crate) fn has_quorum(&self, states: &SortedMap<i32, NodeState>) -> bool {
         let voters = self.controllers().filter(|it| states.get(&it.id).copied().is_some_and(NodeState::is_connected));
         2 * voters.count() > self.controllers().count()
     }

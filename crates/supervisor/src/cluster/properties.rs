@@ -3,11 +3,9 @@
 
 use super::{LocalCluster, LocalNode};
 use crate::{KafkaInstallation, SecurityFlags, SupervisorError, files};
+use collections::SortedMap;
 use metadata::config::{Properties, PropertyOrigin, file};
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 const MANAGED_KEYS: [&str; 15] = [
     "advertised.listeners",
@@ -82,7 +80,7 @@ impl LocalCluster {
     ///
     /// # Errors
     /// A file cannot be read or written.
-    pub fn set_properties(&self, properties: &BTreeMap<String, String>) -> Result<Vec<i32>, SupervisorError> {
+    pub fn set_properties(&self, properties: &SortedMap<String, String>) -> Result<Vec<i32>, SupervisorError> {
         let mut outdated = Vec::new();
         for node in &self.nodes {
             let mut pairs = self.read_properties(node.id)?;
@@ -106,7 +104,7 @@ impl LocalCluster {
     /// Fails if the cluster is a copy of the one in `original`, and both have a log directory outside of theirs.
     pub(super) fn check_shares_nothing_with(&self, original: &Path) -> Result<(), SupervisorError> {
         let directories = |cluster: &Self, id| {
-            let properties = BTreeMap::from_iter(cluster.read_properties(id).unwrap_or_default());
+            let properties = SortedMap::from_iter(cluster.read_properties(id).unwrap_or_default());
             let values = ["log.dirs", "log.dir", "metadata.log.dir"].into_iter().filter_map(|key| properties.get(key));
             values.flat_map(|value| file::split_list(value)).map(PathBuf::from).collect::<Vec<_>>()
         };
@@ -152,7 +150,7 @@ impl LocalCluster {
         node: &LocalNode,
         others: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(), SupervisorError> {
-        let others = BTreeMap::from_iter(others.into_iter().filter(|(key, _)| !is_managed_key(key)));
+        let others = SortedMap::from_iter(others.into_iter().filter(|(key, _)| !is_managed_key(key)));
         let managed = self.managed_properties(node).into_iter().map(|(key, value)| (key.to_owned(), value));
         self.save_properties(node.id, managed.chain(others).collect())
     }

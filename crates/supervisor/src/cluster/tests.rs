@@ -17,7 +17,7 @@ fn create(plan: &ClusterPlan) -> (tempfile::TempDir, LocalCluster) {
     (folder, cluster)
 }
 
-fn properties(cluster: &LocalCluster, id: i32) -> BTreeMap<String, String> {
+fn properties(cluster: &LocalCluster, id: i32) -> SortedMap<String, String> {
     cluster.read_properties(id).unwrap().into_iter().collect()
 }
 
@@ -31,7 +31,7 @@ fn nodes_get_unique_ports() {
             cluster.assign_ports(ports, true).unwrap();
             let all = cluster.nodes.iter().flat_map(|node| node.advertised_ports().chain(node.listening_ports()));
             let all: Vec<u16> = all.chain([cluster.control_port, cluster.console_port()]).collect();
-            assert_eq!(BTreeSet::from_iter(&all).len(), all.len(), "{all:?}");
+            assert_eq!(SortedSet::from_iter(&all).len(), all.len(), "{all:?}");
             assert_eq!(cluster.shape(), spec);
         }
     }

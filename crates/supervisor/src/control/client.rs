@@ -1,10 +1,11 @@
 //! The calls of the control API that `gregor cluster` makes.
 
 use crate::{FailureKind, NodeState, SelectorContext, SupervisorError};
+use collections::SortedMap;
 use runtime::task;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 use ureq::http::{Method, Request};
 
 /// Longer than any call waits for the cluster.
@@ -39,7 +40,7 @@ impl ControlClient {
         self.call::<Value>(Method::GET, "ready?in_sync=true&timeout_ms=120000", None, CALL_TIMEOUT).await.map(drop)
     }
 
-    pub(crate) async fn states(&self) -> Result<BTreeMap<i32, NodeState>, SupervisorError> {
+    pub(crate) async fn states(&self) -> Result<SortedMap<i32, NodeState>, SupervisorError> {
         #[derive(Deserialize)]
         struct Node {
             id: i32,

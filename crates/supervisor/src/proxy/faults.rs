@@ -2,6 +2,7 @@
 
 use super::RecordedRequest;
 use crate::SupervisorError;
+use collections::SortedMap;
 use protocol::{
     api::{API_TABLE, Api, Plane},
     error_code::ErrorCode,
@@ -14,7 +15,7 @@ use proxy::{
 };
 use runtime::sync::{Lock, LockRank, ShutdownTrigger, shutdown};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{fmt, time::Duration};
 
 const DELAY_MS_MAX: u64 = 3_600_000;
 /// The value of `times` for no limit.
@@ -86,11 +87,11 @@ struct ArmedFault {
 }
 
 /// The request faults of a proxy, in the order in which they were added.
-pub struct RequestFaults(Lock<(u64, BTreeMap<u64, ArmedFault>)>);
+pub struct RequestFaults(Lock<(u64, SortedMap<u64, ArmedFault>)>);
 
 impl Default for RequestFaults {
     fn default() -> Self {
-        Self(Lock::new(LockRank::Supervisor, (0, BTreeMap::new())))
+        Self(Lock::new(LockRank::Supervisor, (0, SortedMap::new())))
     }
 }
 

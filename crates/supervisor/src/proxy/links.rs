@@ -1,8 +1,9 @@
 //! Network faults: the links that each one affects, and the bytes that wait for them.
 
+use collections::SortedMap;
 use runtime::{sync::watch, time};
 use scenario::ClusterSpec;
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// The sender id of all clients.
 pub const CLIENTS: i32 = 0;
@@ -19,7 +20,7 @@ pub enum LinkFault {
     Delay(Duration),
 }
 
-type FaultsByLink = BTreeMap<Link, Vec<LinkFault>>;
+type FaultsByLink = SortedMap<Link, Vec<LinkFault>>;
 
 /// The faults of all links.
 pub struct NetworkFaults(watch::Sender<FaultsByLink>);

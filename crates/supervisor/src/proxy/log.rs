@@ -2,11 +2,12 @@
 
 use super::faults::find_api;
 use crate::SupervisorError;
+use collections::SortedMap;
 use proxy::{rejection::Selection, subjects::Subjects};
 use runtime::sync::{Lock, LockRank};
 use serde::{Deserialize, Serialize, Serializer};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     sync::{Arc, OnceLock},
 };
 
@@ -67,11 +68,11 @@ pub struct RequestFilter {
 type RequestQueue = VecDeque<(u64, Arc<RecordedRequest>)>;
 
 /// The requests that a proxy has seen last.
-pub struct RequestLog(Lock<(u64, BTreeMap<&'static str, RequestQueue>)>);
+pub struct RequestLog(Lock<(u64, SortedMap<&'static str, RequestQueue>)>);
 
 impl Default for RequestLog {
     fn default() -> Self {
-        Self(Lock::new(LockRank::Supervisor, (0, BTreeMap::new())))
+        Self(Lock::new(LockRank::Supervisor, (0, SortedMap::new())))
     }
 }
 
@@ -92,7 +93,7 @@ impl RequestLog {
 
     /// Returns all requests, oldest first.
     pub(crate) fn all(&self) -> Vec<Arc<RecordedRequest>> {
-        let all: BTreeMap<_, _> = self.0.lock().1.values().flatten().cloned().collect();
+        let all: SortedMap<_, _> = self.0.lock().1.values().flatten().cloned().collect();
         all.into_values().collect()
     }
 

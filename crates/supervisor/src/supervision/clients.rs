@@ -6,9 +6,10 @@ use client::{
     Admin, Backoff, ClientError, Cluster, ErrorCode, NewTopic,
     admin::{GroupDescription, MemberDescription, TransactionDescription, TransactionFilter},
 };
+use collections::SortedSet;
 use protocol::messages::{GroupId, LeaveGroupRequest, StrBytes, leave_group_request::MemberIdentity};
 use runtime::time;
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Kafka's name for the state of a transaction that has begun and has no decision.
@@ -60,21 +61,21 @@ impl Supervisor {
         self.wait_until_ready(&Readiness { topics: Some(vec![name]), ..Readiness::default() }, OPERATION_TIMEOUT).await
     }
 
-    pub(super) async fn group_names(&self) -> Result<BTreeSet<String>, SupervisorError> {
+    pub(super) async fn group_names(&self) -> Result<SortedSet<String>, SupervisorError> {
         let client = self.admin_client(OPERATION_TIMEOUT)?;
-        let groups = client.admin.list_groups(&BTreeSet::new(), &BTreeSet::new()).await?;
+        let groups = client.admin.list_groups(&SortedSet::new(), &SortedSet::new()).await?;
         Ok(groups.into_iter().map(|group| group.group_id).collect())
     }
 
     pub(super) async fn describe_group(&self, name: &str) -> Result<GroupDescription, SupervisorError> {
         let client = self.admin_client(OPERATION_TIMEOUT)?;
-        let described = client.admin.describe_groups(&BTreeSet::from([name.to_owned()])).await.remove(name);
+        let described = client.admin.describe_groups(&SortedSet::from([name.to_owned()])).await.remove(name);
         found(described, ErrorCode::GroupIdNotFound, || format!("the group {name} does not exist"))
     }
 
     pub(super) async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription, SupervisorError> {
         let client = self.admin_client(OPERATION_TIMEOUT)?;
-        let described = client.admin.describe_transactions(&BTreeSet::from([id.to_owned()])).await.remove(id);
+        let described = client.admin.describe_transactions(&SortedSet::from([id.to_owned()])).await.remove(id);
         found(described, ErrorCode::TransactionalIdNotFound, || format!("the transactional id {id} does not exist"))
     }
 
@@ -130,10 +131,10 @@ impl Supervisor {
         if state != ONGOING {
             return Err(SupervisorError::conflict(format!("{id} has no open transaction: its state is {state}")));
         }
-        self.fence(&BTreeSet::from([id.to_owned()])).await
+        self.fence(&SortedSet::from([id.to_owned()])).await
     }
 
-    async fn fence(&self, ids: &BTreeSet<String>) -> Result<(), SupervisorError> {
+    async fn fence(&self, ids: &SortedSet<String>) -> Result<(), SupervisorError> {
         let client = self.admin_client(OPERATION_TIMEOUT)?;
         Ok(client.admin.fence_producers(ids).await.into_values().try_for_each(|result| result.map(drop))?)
     }
@@ -142,7 +143,7 @@ impl Supervisor {
     pub(super) async fn remove_data(&self) -> Result<(), SupervisorError> {
         let client = self.admin_client(OPERATION_TIMEOUT)?;
         let open = TransactionFilter { states: vec![ONGOING.into()], ..TransactionFilter::default() };
-        let open: BTreeSet<String> = client.admin.list_transactions(&open).await?.into_keys().collect();
+        let open: SortedSet<String> = client.admin.list_transactions(&open).await?.into_keys().collect();
         if !open.is_empty() {
             self.fence(&open).await?;
         }

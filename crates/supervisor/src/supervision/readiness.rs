@@ -10,6 +10,7 @@ use client::{
     PartitionName,
     admin::{GroupDescription, GroupState},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::messages::{
     ListOffsetsRequest, MetadataRequest, Request, WireBrokerId,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
@@ -18,10 +19,7 @@ use protocol::messages::{
 };
 use runtime::time;
 use scenario::PartitionView;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// How long a broker has to respond before it is asked again.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,7 +34,7 @@ pub struct Readiness {
     /// The topics, which must exist; `None` for all.
     pub topics: Option<Vec<String>>,
     /// The groups, which must be stable.
-    pub groups: BTreeSet<String>,
+    pub groups: SortedSet<String>,
     /// The number of members that each group must have at least.
     pub members: Option<usize>,
     /// Whether the groups must have committed all records.
@@ -46,7 +44,7 @@ pub struct Readiness {
 }
 
 /// The state of each partition.
-pub(super) type Partitions = BTreeMap<PartitionName, PartitionView>;
+pub(super) type Partitions = SortedMap<PartitionName, PartitionView>;
 
 impl Supervisor {
     /// Waits for a state.
@@ -59,7 +57,7 @@ impl Supervisor {
 
     async fn check(&self, wanted: &Readiness) -> Result<(), String> {
         let partitions = self.agreed_partitions(wanted.topics.as_deref()).await?;
-        let mut by_leader = BTreeMap::<i32, Vec<&PartitionName>>::new();
+        let mut by_leader = SortedMap::<i32, Vec<&PartitionName>>::new();
         for (tp, view) in &partitions {
             by_leader.entry(view.leader.ok_or_else(|| format!("{tp} has no leader"))?).or_default().push(tp);
             if let Some(id) = view.replicas.iter().find(|id| wanted.in_sync && !view.isr.contains(id)) {
@@ -112,7 +110,7 @@ impl Supervisor {
         agreed.ok_or_else(|| "no broker is running and connected".into())
     }
 
-    pub(super) fn connected_brokers(&self) -> BTreeSet<i32> {
+    pub(super) fn connected_brokers(&self) -> SortedSet<i32> {
         let (cluster, states) = (self.cluster(), self.states());
         let brokers = cluster.brokers().map(|node| node.id);
         brokers.filter(|id| states.get(id).copied().is_some_and(NodeState::is_connected)).collect()
@@ -123,7 +121,7 @@ impl Supervisor {
         &self,
         id: i32,
         topics: Option<&[String]>,
-    ) -> Result<(BTreeSet<i32>, Partitions), String> {
+    ) -> Result<(SortedSet<i32>, Partitions), String> {
         let topic = |name: &String| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let request = MetadataRequest::default().with_topics(topics.map(|names| names.iter().map(topic).collect()));
         let response = self.call(id, &request.with_allow_auto_topic_creation(false)).await?;
@@ -207,10 +205,10 @@ async fn check_lag(
     client: &AdminClient,
     name: &str,
     group: &GroupDescription,
-    selected: Option<BTreeSet<PartitionName>>,
+    selected: Option<SortedSet<PartitionName>>,
 ) -> Result<(), String> {
     let failed = |error: ClientError| format!("the group {name}: {error}");
-    let mut offsets = client.admin.list_group_offsets(&BTreeSet::from([name.to_owned()])).await;
+    let mut offsets = client.admin.list_group_offsets(&SortedSet::from([name.to_owned()])).await;
     let committed = offsets.remove(name).transpose().map_err(failed)?.unwrap_or_default();
     let assigned = group.members.iter().flat_map(|member| &member.assignment);
     let partitions = Vec::from_iter(selected.unwrap_or_else(|| assigned.chain(committed.keys()).cloned().collect()));

@@ -3,9 +3,10 @@
 use super::{Supervisor, clients::OPERATION_TIMEOUT};
 use crate::{NodeState, SupervisorError, wait_until};
 use client::admin::TransactionFilter;
+use collections::SortedSet;
 use scenario::{ClusterView, NodeSelector};
 use serde::Deserialize;
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// How long a selector waits for an election.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
@@ -90,7 +91,7 @@ impl Supervisor {
 }
 
 /// Returns the only one of `names`, as the default of the parameter `field`.
-fn only(field: &str, names: BTreeSet<String>) -> Result<String, SupervisorError> {
+fn only(field: &str, names: SortedSet<String>) -> Result<String, SupervisorError> {
     let what = field.replace('_', " ");
     match Vec::from_iter(names).as_slice() {
         [name] => Ok(name.clone()),

@@ -80,12 +80,12 @@ prop_compose! {
         last in prop::option::of((0..3_i64, 0..3_i16)),
         next_id in prop::option::of(0..3_i64),
         state in prop::sample::select(&TransactionState::ALL[..]),
-        topics in prop::collection::btree_map("[a-z]{1,249}", prop::collection::btree_set(0..i32::MAX, 1..200), 0..4),
+        topics in prop::collection::btree_map("[a-z]{1,249}", prop::collection::vec(0..i32::MAX, 1..200), 0..4),
         (timeout_ms, start, last_update) in (any::<i32>(), prop::option::of(0..i64::MAX), any::<i64>()),
         level in 0..=2_i16,
     ) -> TransactionMetadata {
         let topics = topics.into_iter().filter(|_| state != TransactionState::Empty);
-        let topic = |(name, indexes): (String, BTreeSet<i32>)| {
+        let topic = |(name, indexes): (String, Vec<i32>)| {
             (name.into(), indexes.into_iter().map(PartitionIndex).collect())
         };
         TransactionMetadata {

@@ -3,12 +3,12 @@
 
 use super::{SentEpoch, TransactionError, TransactionShard};
 use crate::record::{TransactionPartitions, TransactionRecord, TransactionalId};
+use collections::SortedSet;
 use instrumentation::{reachable, sometimes};
 use protocol::{
     ids::WallMillis,
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
-use std::collections::BTreeSet;
 
 /// A request to add partitions to a producer's transaction, or to verify that they are in it.
 #[derive(Clone, Debug)]
@@ -84,6 +84,6 @@ impl TransactionShard {
 fn difference(requested: &TransactionPartitions, added: &TransactionPartitions) -> TransactionPartitions {
     let missing = requested
         .iter()
-        .map(|(topic, indexes)| (topic.clone(), indexes - added.get(topic).unwrap_or(&BTreeSet::new())));
+        .map(|(topic, indexes)| (topic.clone(), indexes - added.get(topic).unwrap_or(&SortedSet::new())));
     missing.filter(|(_, indexes)| !indexes.is_empty()).collect()
 }

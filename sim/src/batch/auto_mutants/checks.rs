@@ -11,9 +11,9 @@ use crate::{
     run::RunOutcome,
     search::{repin::catching_failure, token::SWARM},
 };
+use collections::SortedSet;
 use runtime::time;
 use std::{
-    collections::BTreeSet,
     fmt, fs, io,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -64,14 +64,14 @@ pub struct Baseline {
     /// How long it took.
     pub duration: Duration,
     /// The ids of the mutants that would have changed one of its values.
-    pub reached: BTreeSet<String>,
+    pub reached: SortedSet<String>,
 }
 
 /// Builds the unit tests as `make auto-mutants` does, and lists those of the crates in these directories.
 ///
 /// # Errors
 /// Fails if the working directory is not the source tree, or if the build fails.
-pub fn unit_tests(crates: &BTreeSet<&str>) -> Result<Vec<Check>, BatchError> {
+pub fn unit_tests(crates: &SortedSet<&str>) -> Result<Vec<Check>, BatchError> {
     if let Some(name) = crates.iter().find(|name| !Path::new(name).join("Cargo.toml").exists()) {
         return Err(BatchError::Usage(format!("{name}/Cargo.toml not found: run --auto in gregor's source directory")));
     }

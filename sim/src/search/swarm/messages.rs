@@ -243,12 +243,12 @@ fn step(draws: &KeyedRng, nth: u64, scenario: &Scenario, traffic: &Traffic) -> T
 mod tests {
     use super::*;
     use crate::search::swarm;
-    use std::collections::BTreeSet;
+    use collections::SortedSet;
 
     #[test]
     fn swarm_can_delay_every_api() {
         let all = (0..60).flat_map(|seed| traffic(&swarm::scenario(seed))).flatten();
-        let delayed: BTreeSet<ApiKey> = all.map(|traffic| traffic.api).collect();
+        let delayed: SortedSet<ApiKey> = all.map(|traffic| traffic.api).collect();
         for api in api::API_TABLE {
             assert!(delayed.contains(&api.key), "add the senders of {} to the table", api.name);
         }

@@ -91,11 +91,11 @@ fn vary(draws: &KeyedRng, nth: u64, step: &TimelineStep, base: &Scenario) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
+    use collections::SortedSet;
 
     #[test]
     fn variations_cover_exactly_all_handwritten_scenarios() {
-        let varied: BTreeSet<String> = (0..600).map(|seed| scenario(&KeyedRng { seed }).title).collect();
+        let varied: SortedSet<String> = (0..600).map(|seed| scenario(&KeyedRng { seed }).title).collect();
         for (name, _) in built_in::scenarios() {
             let is_varied = varied.iter().any(|title| title.contains(&format!(" {name} ")));
             assert_eq!(is_varied, !EXCLUDED.iter().any(|folder| name.starts_with(folder)), "{name}");
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn variations_round_trip_through_toml_and_have_distinct_timelines() {
-        let mut files = BTreeSet::new();
+        let mut files = SortedSet::new();
         for seed in 0..200 {
             let varied = scenario(&KeyedRng { seed });
             assert_eq!(Scenario::parse(&varied.to_toml()).expect("a generated variation parses"), varied);

@@ -29,7 +29,7 @@ fn members_consume_all_records_and_split_partitions() {
         assert_eq!(cluster.group(|group| group.assignor().map(str::to_owned)), Some("uniform".to_owned()));
         let (two, _) = member(&cluster, options());
         poll_until(&[&one, &two], |_| owned(&one) == 2 && owned(&two) == 2).await;
-        let both: BTreeSet<_> = one.assignment().into_iter().chain(two.assignment()).collect();
+        let both: SortedSet<_> = one.assignment().into_iter().chain(two.assignment()).collect();
         assert_eq!(both.len(), 4, "{both:?}");
         let revoked = lines(&listener, "revoked");
         assert_eq!(

@@ -6,10 +6,10 @@ use super::{AssignmentSnapshot, ClassicMembership, MemberState, counts_of, milli
 use crate::consumer::assignors::{Assignor, GroupAssignment, MemberInfo, PartitionCounts};
 use crate::consumer::consumer_protocol::{self, PROTOCOL_TYPE};
 use crate::consumer::membership::{Generation, GroupError, MemberId, Membership};
+use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
 use protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl ClassicMembership {
@@ -67,7 +67,7 @@ impl ClassicMembership {
         let (MemberState::Assigning { members, assigns }, Some(assignor)) = (&self.state, self.assignor) else {
             return;
         };
-        let topics: BTreeSet<Arc<str>> =
+        let topics: SortedSet<Arc<str>> =
             members.iter().flat_map(|member| &member.subscription.topics).cloned().collect();
         let counts = counts_of(&topics, counts);
         let assignments = if *assigns { assignor.assign(members, &counts) } else { GroupAssignment::new() };

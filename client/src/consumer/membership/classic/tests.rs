@@ -13,7 +13,7 @@ use protocol::messages::{HeartbeatResponse, JoinGroupResponse, Request, SyncGrou
 const COORDINATOR: BrokerId = BrokerId(1);
 const RANDOM: u64 = 200;
 
-fn partitions(indexes: &[i32]) -> BTreeSet<PartitionName> {
+fn partitions(indexes: &[i32]) -> SortedSet<PartitionName> {
     indexes.iter().map(|index| PartitionName::new("t", PartitionIndex(*index))).collect()
 }
 
@@ -30,7 +30,7 @@ fn member(assignors: &[Assignor], instance_id: Option<&str>) -> ClassicMembershi
     )
 }
 
-fn topics(names: &[&str]) -> BTreeSet<Arc<str>> {
+fn topics(names: &[&str]) -> SortedSet<Arc<str>> {
     names.iter().map(|name| Arc::from(*name)).collect()
 }
 

@@ -20,11 +20,11 @@ fn u() -> TopicId {
     TopicId(uuid::Uuid::from_u128(2))
 }
 
-fn partitions(indexes: &[i32]) -> BTreeSet<PartitionName> {
+fn partitions(indexes: &[i32]) -> SortedSet<PartitionName> {
     indexes.iter().map(|index| PartitionName::new("t", PartitionIndex(*index))).collect()
 }
 
-fn topics(names: &[&str]) -> BTreeSet<Arc<str>> {
+fn topics(names: &[&str]) -> SortedSet<Arc<str>> {
     names.iter().map(|name| Arc::from(*name)).collect()
 }
 
@@ -318,17 +318,18 @@ fn assigned_topic_is_reconciled_once_its_name_is_resolved() {
     let mut fixture = Fixture::new(None);
     fixture.expect_join();
     fixture.respond(1, Some(&[(t(), &[0]), (u(), &[7])]));
-    assert_eq!(fixture.member.unresolved_topics(), BTreeSet::from([t(), u()]));
+    assert_eq!(fixture.member.unresolved_topics(), SortedSet::from([t(), u()]));
     assert_eq!(fixture.member.next_callback(), None, "the metadata has not been checked yet");
     fixture.update_metadata(&["t"], &[(t(), "t")]);
     fixture.reconcile();
     assert_eq!(*fixture.member.owned(), partitions(&[0]));
     assert_eq!(owned(&fixture.heartbeat()), Some(vec![(t(), vec![0]), (u(), vec![7])]));
     fixture.respond(1, None);
-    assert_eq!((fixture.member.next_callback(), fixture.member.unresolved_topics()), (None, BTreeSet::from([u()])));
+    assert_eq!((fixture.member.next_callback(), fixture.member.unresolved_topics()), (None, SortedSet::from([u()])));
     fixture.update_metadata(&["t"], &[(u(), "u")]);
     fixture.reconcile();
-    let both = BTreeSet::from([PartitionName::new("t", PartitionIndex(0)), PartitionName::new("u", PartitionIndex(7))]);
+    let both =
+        SortedSet::from([PartitionName::new("t", PartitionIndex(0)), PartitionName::new("u", PartitionIndex(7))]);
     assert_eq!(*fixture.member.owned(), both);
     assert_eq!(owned(&fixture.heartbeat()), Some(vec![(t(), vec![0]), (u(), vec![7])]));
 }
@@ -342,7 +343,7 @@ fn topic_name_is_kept_until_its_partitions_are_revoked() {
     fixture.advance(INTERVAL);
     fixture.heartbeat();
     fixture.respond(1, Some(&[(t(), &[0, 1])]));
-    assert_eq!(fixture.member.unresolved_topics(), BTreeSet::new());
+    assert_eq!(fixture.member.unresolved_topics(), SortedSet::new());
 }
 
 #[test]
@@ -361,7 +362,7 @@ fn fenced_member_loses_partitions_and_rejoins_with_same_member_id() {
         assert_eq!((request.member_epoch, request.member_id.as_str()), (0, "me"));
         assert_eq!(owned(&request), Some(Vec::new()));
         fixture.respond(5, Some(&[(t(), &[0])]));
-        assert_eq!(fixture.member.unresolved_topics(), BTreeSet::from([t()]), "topic names are resolved again");
+        assert_eq!(fixture.member.unresolved_topics(), SortedSet::from([t()]), "topic names are resolved again");
         assert_eq!(fixture.member.metadata().generation, Generation(5));
     }
 }
@@ -373,7 +374,7 @@ fn member_discards_target_assignment_of_earlier_incarnation() {
     fixture.expect_join();
     fixture.respond(5, None);
     fixture.update_metadata(&["t"], &[(t(), "t")]);
-    assert_eq!((fixture.member.next_callback(), fixture.member.unresolved_topics()), (None, BTreeSet::new()));
+    assert_eq!((fixture.member.next_callback(), fixture.member.unresolved_topics()), (None, SortedSet::new()));
 }
 
 #[test]

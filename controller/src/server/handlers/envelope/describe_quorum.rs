@@ -2,6 +2,7 @@
 
 use super::{ControllerApis, QuorumRequest};
 use crate::raft::MemberState;
+use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::BrokerId,
@@ -16,7 +17,7 @@ use requests::{
     context::RequestContext,
 };
 use runtime::time;
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// The topic-partition that represents the metadata log (`Topic.CLUSTER_METADATA_TOPIC_PARTITION`).
 const METADATA_LOG: (&str, i32) = ("__cluster_metadata", 0);
@@ -89,7 +90,7 @@ fn millis(duration: Duration) -> i64 {
 }
 
 /// Returns the endpoints of the voters and the observers.
-fn nodes(listener: &str, members: &BTreeMap<BrokerId, MemberState>) -> Vec<Node> {
+fn nodes(listener: &str, members: &SortedMap<BrokerId, MemberState>) -> Vec<Node> {
     let node = |(id, state): (&BrokerId, &MemberState)| {
         let (host, port) = state.member.address.rsplit_once(':')?;
         let listener = Listener::default()

@@ -9,7 +9,7 @@ fn placement(key: &str, count: usize) -> PartitionIndex {
 }
 
 fn probe(address: &str, responds: bool) -> Probe {
-    let reply = ProbeReply { brokers: BTreeMap::new(), quorum: QuorumState::Unknown, voters: Vec::new() };
+    let reply = ProbeReply { brokers: SortedMap::new(), quorum: QuorumState::Unknown, voters: Vec::new() };
     let result = responds.then_some(reply).ok_or(ProbeFailure::Definite("connection refused".into()));
     Probe { address: address.to_owned(), result }
 }
@@ -25,7 +25,7 @@ fn cluster(bootstrap: &str, brokers: &[(i32, &str, bool)]) -> ClusterHealth {
 }
 
 fn local(states: [NodeState; 3]) -> LocalNodes {
-    let (ports, dir_option) = (BTreeMap::from([(1, 1), (2, 2), (3, 3)]), " --dir other".to_owned());
+    let (ports, dir_option) = (SortedMap::from([(1, 1), (2, 2), (3, 3)]), " --dir other".to_owned());
     LocalNodes { states: (1..).zip(states).collect(), ports, voters: vec![1, 2, 3], dir_option, lacks_proxy: false }
 }
 
@@ -107,7 +107,7 @@ fn offline_partition_is_obstacle_only_for_its_own_groups() {
     let obstacles = |group: &str| {
         let (mut health, mut offsets) = (cluster("localhost:1", &[(1, "localhost:1", true)]), topic(&[1], &[1]));
         offsets.partitions[0].leader = None;
-        health.add_topics(BTreeMap::from([("one".to_owned(), Ok(offsets))]), &scope(&[group], true), placement);
+        health.add_topics(SortedMap::from([("one".to_owned(), Ok(offsets))]), &scope(&[group], true), placement);
         health.obstacles(&scope(&[group], true)).len()
     };
     // The hashes are 97 and 98.
@@ -132,7 +132,7 @@ fn topic_that_cannot_be_described_is_problem_unless_it_is_gone() {
     let problems = |code: ErrorCode| {
         let mut health = cluster("localhost:1", &[(1, "localhost:1", true)]);
         let error = ClientError::Broker { code, message: None };
-        health.add_topics(BTreeMap::from([("one".to_owned(), Err(error))]), &SurveyScope::Everything, placement);
+        health.add_topics(SortedMap::from([("one".to_owned(), Err(error))]), &SurveyScope::Everything, placement);
         lines(&health)
     };
     assert_eq!(problems(ErrorCode::UnknownTopicOrPartition), "");

@@ -3,7 +3,7 @@ use client::PartitionIndex;
 use proptest::{collection::vec, prelude::*, sample::subsequence};
 use std::ops::RangeInclusive;
 
-type Racks = BTreeMap<BrokerId, Option<String>>;
+type Racks = SortedMap<BrokerId, Option<String>>;
 
 fn racks(names: &[u8]) -> Racks {
     (0..).zip(names).map(|(id, name)| (BrokerId(id), (*name > 0).then(|| name.to_string()))).collect()
@@ -70,7 +70,7 @@ fn spread(counts: &[usize]) -> usize {
 }
 
 fn rack_count(racks: &Racks, replicas: &[BrokerId]) -> usize {
-    replicas.iter().filter_map(|id| racks.get(id)).collect::<BTreeSet<_>>().len()
+    replicas.iter().filter_map(|id| racks.get(id)).collect::<SortedSet<_>>().len()
 }
 
 /// Counts the pairs of replicas that share a rack.
@@ -90,7 +90,7 @@ fn best_sets(racks: &Racks, before: &[BrokerId], scope: PlanScope) -> Vec<Vec<Br
 
 /// Returns the most even counts that result from taking one of the options of each partition.
 fn best_counts(brokers: usize, options: impl Iterator<Item = Vec<Vec<BrokerId>>>) -> Vec<usize> {
-    let mut possible = BTreeSet::from([vec![0; brokers]]);
+    let mut possible = SortedSet::from([vec![0; brokers]]);
     for sets in options {
         let add = |counts: &Vec<usize>, set: &Vec<BrokerId>| {
             (0..).zip(counts).map(|(id, count)| count + usize::from(set.contains(&BrokerId(id)))).collect::<Vec<_>>()

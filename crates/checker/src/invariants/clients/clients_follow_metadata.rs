@@ -8,12 +8,12 @@ use crate::event::{ClusterEvent, Exchange, Impairment};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::SECOND;
 use client::connection::RequestStage;
+use collections::SortedMap;
 use protocol::{
     api,
     error_code::ErrorCode,
     ids::{BrokerId, TopicId},
 };
-use std::collections::BTreeMap;
 
 /// The errors after which a client must look up the leader, the coordinator or the topic again.
 const REDIRECTIONS: [ErrorCode; 4] = [
@@ -40,11 +40,11 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct ClientsFollowMetadata {
     /// For each client process and each topic id: how many Metadata responses have had it since one had a later id.
-    votes: BTreeMap<(BrokerId, TopicId), u32>,
+    votes: SortedMap<(BrokerId, TopicId), u32>,
     /// For each client process and topic name: the latest incarnation in a Metadata response, and in a request.
-    latest: BTreeMap<(BrokerId, String), (usize, usize)>,
+    latest: SortedMap<(BrokerId, String), (usize, usize)>,
     /// When a client first and last got an error for the same request.
-    repetitions: BTreeMap<(BrokerId, String), (u64, u64)>,
+    repetitions: SortedMap<(BrokerId, String), (u64, u64)>,
 }
 
 impl ClientsFollowMetadata {

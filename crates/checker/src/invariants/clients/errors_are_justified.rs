@@ -9,13 +9,13 @@ mod table;
 use crate::event::{Entry, Exchange};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use causes::ErrorResponse;
+use collections::SortedMap;
 use protocol::{
     api,
     ids::{Sequence, TopicPartition},
     record_batch::BatchHeader,
     transaction::ProducerIdAndEpoch,
 };
-use std::collections::BTreeMap;
 
 /// Detects error codes that nothing justifies.
 pub const INVARIANT: Invariant = Invariant {
@@ -27,7 +27,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct ErrorsAreJustified {
     /// The last sequence number that each producer has seen acknowledged in each partition, and when.
-    acknowledged: BTreeMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+    acknowledged: SortedMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
 }
 
 /// Returns the header of the batch that an entry of a Produce response answers, and its producer.

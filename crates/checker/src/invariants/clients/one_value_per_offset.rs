@@ -4,8 +4,8 @@
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
 use crate::ledger::sorted_map::SortedMap;
+use collections::SortedMap;
 use protocol::ids::Offset;
-use std::collections::BTreeMap;
 
 /// Detects offsets at which clients see two different records.
 pub const INVARIANT: Invariant = Invariant {
@@ -18,7 +18,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct OneValuePerOffset {
     /// The first record seen at each offset; `None` for one without a tag, which no workload wrote.
-    seen: BTreeMap<NamedPartition, SortedMap<Offset, Option<RecordTag>>>,
+    seen: SortedMap<NamedPartition, SortedMap<Offset, Option<RecordTag>>>,
 }
 
 impl Check for OneValuePerOffset {
@@ -35,7 +35,7 @@ impl Check for OneValuePerOffset {
             self.seen.insert(tp.clone(), SortedMap::default());
         }
         let seen = self.seen.get_mut(tp).expect("inserted above");
-        let known = seen.or_insert_with(*offset, || tag);
+        let known = seen.entry(*offset).or_insert(tag);
         let first = *known;
         let is_lost = |tag: Option<RecordTag>| match tag {
             Some(tag) => ledger.excuses_record_at(tag, tp.by_id(), *offset) || ledger.excuses_record(tag),

@@ -5,8 +5,8 @@
 use crate::event::{ClientEvent, NamedPartition};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Visibility;
+use collections::SortedMap;
 use protocol::ids::Offset;
-use std::collections::BTreeMap;
 
 /// Detects skipped, repeated and reordered records in the polls of standalone consumers.
 pub const INVARIANT: Invariant = Invariant {
@@ -18,9 +18,9 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct PollsInOrder {
-    last: BTreeMap<(u32, NamedPartition), Offset>,
+    last: SortedMap<(u32, NamedPartition), Offset>,
     /// The number of losses that can no longer explain a consumer's change of position.
-    repositioned: BTreeMap<(u32, NamedPartition), u32>,
+    repositioned: SortedMap<(u32, NamedPartition), u32>,
 }
 
 impl Check for PollsInOrder {

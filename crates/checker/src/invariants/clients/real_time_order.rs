@@ -2,8 +2,8 @@
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use collections::SortedMap;
 use protocol::ids::{Offset, TopicId};
-use std::collections::BTreeMap;
 
 /// Detects acknowledged offsets that contradict the real-time order of sends.
 pub const INVARIANT: Invariant = Invariant {
@@ -16,9 +16,9 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct RealTimeOrder {
     /// The highest acknowledged offset of each partition.
-    acknowledged: BTreeMap<NamedPartition, Offset>,
+    acknowledged: SortedMap<NamedPartition, Offset>,
     /// For each pending record, the topic id and the highest acknowledged offset at the time that it was sent.
-    at_invocation: BTreeMap<RecordTag, (TopicId, Offset)>,
+    at_invocation: SortedMap<RecordTag, (TopicId, Offset)>,
 }
 
 impl Check for RealTimeOrder {

@@ -3,8 +3,8 @@
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use collections::SortedMap;
 use protocol::ids::Offset;
-use std::collections::BTreeMap;
 
 /// Detects reordered records from idempotent producers.
 pub const INVARIANT: Invariant = Invariant {
@@ -16,7 +16,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct SendOrder {
-    last: BTreeMap<(NamedPartition, u32), (RecordTag, Offset)>,
+    last: SortedMap<(NamedPartition, u32), (RecordTag, Offset)>,
 }
 
 impl Check for SendOrder {

@@ -9,12 +9,12 @@
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use groups::{
     ids::{GroupId, TopicName},
     record::{CommittedOffset, Record as GroupRecord},
 };
 use protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Identifies a commit in whichever replica's log it is found.
 type CommitKey = (GroupId, TopicName, PartitionIndex, Offset, WallMillis, Option<TopicId>);
@@ -32,7 +32,7 @@ pub const INVARIANT: Invariant = Invariant {
 struct ActiveOffsetsDoNotExpire {
     /// The topic id behind each commit outside a transaction; `None` if the coordinator knew no topic of that name. It
     /// includes commits that were truncated, so the coordinator's own log decides which one a tombstone removes.
-    topics: BTreeMap<CommitKey, Option<TopicId>>,
+    topics: SortedMap<CommitKey, Option<TopicId>>,
 }
 
 impl Check for ActiveOffsetsDoNotExpire {
@@ -46,7 +46,7 @@ impl Check for ActiveOffsetsDoNotExpire {
             return Ok(());
         }
         keeps_pending_offsets(ledger, observed.broker, *partition, *base_offset, records)?;
-        let (log, mut removed) = (*partition, BTreeSet::new());
+        let (log, mut removed) = (*partition, SortedSet::new());
         for record in records.iter() {
             let GroupRecord::Offset { group, topic, partition, value } = record else { continue };
             let key = |commit: &CommittedOffset| {
@@ -82,7 +82,7 @@ fn keeps_pending_offsets(
     base_offset: Offset,
     records: &[GroupRecord],
 ) -> Result<(), String> {
-    let (mut lost, mut deleted_groups) = (Vec::new(), BTreeSet::new());
+    let (mut lost, mut deleted_groups) = (Vec::new(), SortedSet::new());
     for record in records {
         match record {
             GroupRecord::Offset { value: None, .. } => lost.push(record),
@@ -113,7 +113,7 @@ fn keeps_pending_offsets(
 
 /// Returns a member that subscribes to the topic, according to the group's records below the offset `below`.
 fn subscriber(ledger: &Ledger, group: &GroupId, topic: &TopicName, below: Offset) -> Option<String> {
-    let (mut classic, mut members, mut regexes) = (None, BTreeMap::new(), BTreeMap::new());
+    let (mut classic, mut members, mut regexes) = (None, SortedMap::new(), SortedMap::new());
     for (_, record) in ledger.groups.records_of(group).filter(|(end, _)| *end <= below) {
         match record {
             GroupRecord::ClassicGroup { value, .. } => classic = value.as_ref(),

@@ -9,12 +9,12 @@
 use crate::event::{Exchange, GroupMember, MemberAction, MemberEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::{OffsetsAction, ReplicaEvent};
+use collections::SortedMap;
 use groups::record::{CommittedOffset, CurrentAssignmentValue, Record};
 use protocol::{
     api,
     ids::{BrokerId, Offset, TopicPartition},
 };
-use std::collections::BTreeMap;
 
 /// The epoch of a member that is no longer in the group. It is greater than any epoch that a commit can carry.
 const REMOVED: i32 = i32::MAX;
@@ -31,10 +31,10 @@ pub const INVARIANT: Invariant = Invariant {
 struct CommitsAreFenced {
     /// For each pending commit, as of its invocation: the committed generation or member epoch, the one that the member
     /// had, and the member id.
-    pending: BTreeMap<(GroupMember, u64), (i32, i32, String)>,
+    pending: SortedMap<(GroupMember, u64), (i32, i32, String)>,
     /// The latest generation or epoch in which each member was assigned partitions or invoked a commit. A queued commit
     /// may be sent that late.
-    reached: BTreeMap<GroupMember, i32>,
+    reached: SortedMap<GroupMember, i32>,
 }
 
 impl Check for CommitsAreFenced {
@@ -181,7 +181,7 @@ mod tests {
     };
 
     fn commits(in_generation: i32, generation: i32) -> [MemberEvent; 2] {
-        let (attempt, offsets) = (0, BTreeMap::new());
+        let (attempt, offsets) = (0, SortedMap::new());
         let event = |action| MemberEvent { member: member(1), action };
         let invoked = MemberAction::CommitInvoked { attempt, id: "a".into(), generation: in_generation, offsets };
         [event(invoked), event(MemberAction::CommitAcknowledged { attempt, generation })]
@@ -256,7 +256,7 @@ mod tests {
             let fixture = fixture.high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3]);
             let [invoked, acknowledged] = commits(3, -1);
             let action =
-                MemberAction::CommitInvoked { attempt: 1, id: "a".into(), generation, offsets: BTreeMap::new() };
+                MemberAction::CommitInvoked { attempt: 1, id: "a".into(), generation, offsets: SortedMap::new() };
             fixture.member(invoked).member(MemberEvent { member: member(1), action }).member(acknowledged).verdict
         };
         assert!(verdict(4).is_ok());

@@ -8,9 +8,9 @@
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{BatchContents, Exemption};
 use broker_event::ReplicaEvent;
+use collections::SortedSet;
 use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 /// Compares the state that a coordinator loads with a replay of the uncompacted log.
@@ -24,7 +24,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct CoordinatorStateMatchesLog {
     /// The partitions that have had a failed write.
-    failed: BTreeSet<TopicPartition>,
+    failed: SortedSet<TopicPartition>,
 }
 
 impl Check for CoordinatorStateMatchesLog {

@@ -6,9 +6,9 @@
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::{OffsetsAction, ReplicaEvent};
+use collections::SortedMap;
 use groups::ids::GroupId;
 use protocol::ids::TopicPartition;
-use std::collections::BTreeMap;
 
 /// Detects groups whose records are written to more than one partition.
 pub const INVARIANT: Invariant = Invariant {
@@ -21,7 +21,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct GroupsKeepTheirPartition {
     /// The partition that received each group's first record.
-    partitions: BTreeMap<GroupId, TopicPartition>,
+    partitions: SortedMap<GroupId, TopicPartition>,
 }
 
 impl Check for GroupsKeepTheirPartition {

@@ -16,12 +16,10 @@ use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPar
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, RunEnd};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use groups::record::Record;
 use protocol::ids::{Offset, TopicPartition};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 use storage::event::{AppendOrigin, LogEvent};
 
 /// Detects records that a consumer group commits past, or never reads.
@@ -40,15 +38,15 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct GroupsSkipNothing {
     /// For each group, the topics from which its members were assigned partitions.
-    topics: BTreeMap<String, BTreeSet<Arc<str>>>,
+    topics: SortedMap<String, SortedSet<Arc<str>>>,
     /// The offset of each partition's last record, which is written after the groups have stopped.
-    last: BTreeMap<NamedPartition, Offset>,
+    last: SortedMap<NamedPartition, Offset>,
     /// One past the last acknowledged record, not counting that final record.
-    acknowledged_end: BTreeMap<TopicPartition, Offset>,
+    acknowledged_end: SortedMap<TopicPartition, Offset>,
     /// The member that was last assigned each partition, until the partition is revoked.
-    owners: BTreeMap<TopicPartition, GroupMember>,
+    owners: SortedMap<TopicPartition, GroupMember>,
     /// The first offset that was appended to a partition after it lost its owner.
-    first_late: BTreeMap<TopicPartition, Offset>,
+    first_late: SortedMap<TopicPartition, Offset>,
 }
 
 impl Check for GroupsSkipNothing {

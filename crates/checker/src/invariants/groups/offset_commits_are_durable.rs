@@ -8,9 +8,9 @@
 
 use crate::event::{CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedMap;
 use groups::record::CommittedOffset;
 use protocol::ids::Offset;
-use std::collections::BTreeMap;
 
 /// Detects lost offset commits, and offset fetches that return stale or uncommitted offsets.
 pub const INVARIANT: Invariant = Invariant {
@@ -22,10 +22,10 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct OffsetCommitsAreDurable {
-    invoked: BTreeMap<(GroupMember, u64), BTreeMap<PartitionName, CommitValue>>,
+    invoked: SortedMap<(GroupMember, u64), SortedMap<PartitionName, CommitValue>>,
     /// For each pending offset fetch, the end offset of the batch with the last commit that was committed at its
     /// invocation.
-    floors: BTreeMap<(GroupMember, u64), BTreeMap<PartitionName, Option<Offset>>>,
+    floors: SortedMap<(GroupMember, u64), SortedMap<PartitionName, Option<Offset>>>,
 }
 
 impl Check for OffsetCommitsAreDurable {
@@ -119,7 +119,7 @@ mod tests {
     use crate::invariants::fixture::{Fixture, commit, epoch, member, orders, orders_name};
     use storage::event::AppendOrigin;
 
-    fn offsets(offset: i64, metadata: &str) -> BTreeMap<PartitionName, CommitValue> {
+    fn offsets(offset: i64, metadata: &str) -> SortedMap<PartitionName, CommitValue> {
         [(orders_name(), (Offset(offset), metadata.to_owned()))].into()
     }
 
@@ -142,7 +142,7 @@ mod tests {
         }
     }
 
-    fn fetch_response(offsets: BTreeMap<PartitionName, CommitValue>) -> MemberEvent {
+    fn fetch_response(offsets: SortedMap<PartitionName, CommitValue>) -> MemberEvent {
         MemberEvent { member: member(2), action: MemberAction::FetchCompleted { attempt: 0, offsets } }
     }
 
@@ -200,8 +200,8 @@ mod tests {
         assert!(newer().member(fetch_response(offsets(9, "c"))).verdict.is_err(), "the offset is not committed");
         assert!(fetching().member(fetch_response(offsets(5, "a"))).verdict.is_err());
         assert!(fetching().member(fetch_response(offsets(7, ""))).verdict.is_err());
-        assert!(fetching().member(fetch_response(BTreeMap::new())).verdict.is_err());
-        assert!(fixture().member(fetch_request()).member(fetch_response(BTreeMap::new())).verdict.is_ok());
+        assert!(fetching().member(fetch_response(SortedMap::new())).verdict.is_err());
+        assert!(fixture().member(fetch_request()).member(fetch_response(SortedMap::new())).verdict.is_ok());
     }
 
     #[test]

@@ -11,9 +11,9 @@
 
 use crate::event::{GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedMap;
 use groups::record::CommittedOffset;
 use protocol::ids::BrokerId;
-use std::collections::BTreeMap;
 
 /// Detects offset fetches that return an offset of a deleted topic of the same name.
 pub const INVARIANT: Invariant = Invariant {
@@ -26,7 +26,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct OffsetsBelongToTopic {
     /// For each pending offset fetch, the coordinator and the requested partitions whose current topic it knows.
-    pending: BTreeMap<(GroupMember, u64), (BrokerId, Vec<NamedPartition>)>,
+    pending: SortedMap<(GroupMember, u64), (BrokerId, Vec<NamedPartition>)>,
 }
 
 /// Returns the group's coordinator: the leader of its `__consumer_offsets` partition.

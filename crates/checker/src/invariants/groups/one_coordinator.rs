@@ -4,8 +4,8 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::{ReplicaEvent, TransactionEvent};
+use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::BTreeMap;
 
 /// Detects coordinators that load incompletely, or that write without loading.
 pub const INVARIANT: Invariant = Invariant {
@@ -17,9 +17,9 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct OneCoordinator {
-    loaded: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    loaded: SortedMap<(BrokerId, TopicPartition), LeaderEpoch>,
     /// Each leader's latest epoch, and its log end offset when that epoch started.
-    epoch_starts: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
+    epoch_starts: SortedMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
 }
 
 impl Check for OneCoordinator {

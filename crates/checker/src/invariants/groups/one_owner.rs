@@ -6,8 +6,8 @@ use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, Partitio
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use groups::record::Record;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Detects partitions that two members of a group own at the same time.
 pub const INVARIANT: Invariant = Invariant {
@@ -20,14 +20,14 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct OneOwner {
     /// The member behind each reader id.
-    members: BTreeMap<u32, GroupMember>,
-    owned: BTreeMap<GroupMember, BTreeSet<PartitionName>>,
-    owners: BTreeMap<(String, i32), BTreeMap<PartitionName, GroupMember>>,
+    members: SortedMap<u32, GroupMember>,
+    owned: SortedMap<GroupMember, SortedSet<PartitionName>>,
+    owners: SortedMap<(String, i32), SortedMap<PartitionName, GroupMember>>,
     /// By member and generation: a partition that the member still owned when it was assigned to another member, and
     /// that other member. The first member must not take part in that generation.
-    overtaken: BTreeMap<(GroupMember, i32), (PartitionName, GroupMember)>,
+    overtaken: SortedMap<(GroupMember, i32), (PartitionName, GroupMember)>,
     /// The member id and the time, in nanoseconds, of each member's last assignment.
-    joined: BTreeMap<GroupMember, (String, u64)>,
+    joined: SortedMap<GroupMember, (String, u64)>,
 }
 
 impl Check for OneOwner {
@@ -38,7 +38,7 @@ impl Check for OneOwner {
                 return Ok(());
             }
             let assignments = records.iter().filter(|record| matches!(record, Record::CurrentAssignment { .. }));
-            let groups: BTreeSet<&str> = assignments.map(|record| &**record.group()).collect();
+            let groups: SortedSet<&str> = assignments.map(|record| &**record.group()).collect();
             // Generations restart when a group is deleted or migrates to the other protocol.
             let is_tombstone = |record: &&Record| {
                 matches!(record, Record::ConsumerGroup { value: None, .. } | Record::ClassicGroup { value: None, .. })
@@ -128,11 +128,11 @@ impl OneOwner {
 
 /// Checks that the coordinator's current assignments for a consumer group are disjoint.
 fn check_disjoint(ledger: &Ledger, group: &str) -> Result<(), String> {
-    let mut members = BTreeMap::new();
+    let mut members = SortedMap::new();
     for (_, member, value) in ledger.groups.assignments(group) {
         members.insert(member, value);
     }
-    let mut owners = BTreeMap::new();
+    let mut owners = SortedMap::new();
     for (member, value) in members.into_iter().filter_map(|(member, value)| Some((member, value?))) {
         for (topic, partitions) in value.assigned.iter().chain(&value.pending_revocation) {
             for partition in partitions {

@@ -9,12 +9,10 @@ use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use groups::record::{CommittedOffset, Record};
 use protocol::ids::{Offset, PartitionIndex};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::ops::Range;
 
 /// A group, a topic and a partition.
 type OffsetKey = (String, String, PartitionIndex);
@@ -30,10 +28,10 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct ProcessedOnce {
     /// The group of each at-most-once member, by reader id.
-    groups: BTreeMap<u32, String>,
-    processed: BTreeMap<String, BTreeMap<NamedPartition, BTreeSet<Offset>>>,
+    groups: SortedMap<u32, String>,
+    processed: SortedMap<String, SortedMap<NamedPartition, SortedSet<Offset>>>,
     /// The reader id, the attempt and the offset of the latest commit.
-    latest: BTreeMap<OffsetKey, (u32, u64, Offset)>,
+    latest: SortedMap<OffsetKey, (u32, u64, Offset)>,
     /// The offsets over which late commits have moved a group back.
     rewound: Vec<(OffsetKey, Range<Offset>)>,
 }

@@ -7,8 +7,8 @@
 use super::{Schedule, overdue};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::BTreeMap;
 
 /// Detects failed brokers and followers that the cluster keeps waiting for.
 pub const INVARIANT: Invariant = Invariant {
@@ -24,7 +24,7 @@ struct FailuresAreDetected {
     /// The session timeout and the replica lag time, in nanoseconds.
     timeouts: Option<(u64, u64)>,
     /// The offset of each follower's last fetch, and since when the leader has had more records.
-    fetches: BTreeMap<(TopicPartition, BrokerId), (Offset, Option<u64>)>,
+    fetches: SortedMap<(TopicPartition, BrokerId), (Offset, Option<u64>)>,
 }
 
 impl FailuresAreDetected {

@@ -10,9 +10,9 @@ use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Exemption, GroupSessions, MemberSession, NEVER};
 use client::connection::RequestStage;
+use collections::SortedMap;
 use groups::{ids::MemberId, record::CurrentAssignmentValue};
 use protocol::{api, ids::BrokerId};
-use std::collections::BTreeMap;
 
 /// Detects members and rebalances that outlast their timeouts.
 pub const INVARIANT: Invariant = Invariant {
@@ -25,9 +25,9 @@ pub const INVARIANT: Invariant = Invariant {
 struct GroupsMeetDeadlines {
     schedule: Schedule,
     /// The committed assignment of each member of a consumer group, and when a check first saw it.
-    assignments: BTreeMap<(String, MemberId), (CurrentAssignmentValue, u64)>,
+    assignments: SortedMap<(String, MemberId), (CurrentAssignmentValue, u64)>,
     /// The number of JoinGroup and SyncGroup requests that each client has sent since it last got a response to one.
-    unanswered: BTreeMap<BrokerId, u32>,
+    unanswered: SortedMap<BrokerId, u32>,
 }
 
 /// Returns the time since which the coordinator of a group has been able to serve a client.
@@ -65,7 +65,7 @@ impl GroupsMeetDeadlines {
         for (name, group) in &ledger.sessions.groups {
             let committed = ledger.group_high_watermark(name);
             let logged = ledger.groups.assignments(name).take_while(|(end, ..)| *end <= committed);
-            let latest: BTreeMap<_, _> = logged.map(|(_, id, current)| (id, current)).collect();
+            let latest: SortedMap<_, _> = logged.map(|(_, id, current)| (id, current)).collect();
             for (id, current) in latest.into_iter().filter_map(|(id, current)| Some((id, current?))) {
                 let key = (name.clone(), id.clone());
                 let seen_at = before.get(&key).filter(|(seen, _)| seen == current).map_or(ledger.now, |(_, at)| *at);

@@ -5,8 +5,8 @@
 use super::{Schedule, overdue};
 use crate::event::{ClusterEvent, Impairment};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use collections::SortedMap;
 use protocol::ids::BrokerId;
-use std::collections::BTreeMap;
 
 /// Detects brokers that stay in service with a hung log directory.
 pub const INVARIANT: Invariant = Invariant {
@@ -19,7 +19,7 @@ pub const INVARIANT: Invariant = Invariant {
 struct HungDirectoriesFail {
     schedule: Schedule,
     /// The active faults, by id.
-    faults: BTreeMap<u32, ActiveFault>,
+    faults: SortedMap<u32, ActiveFault>,
     /// The time of the latest change to these, in nanoseconds.
     changed_at: u64,
 }

@@ -31,6 +31,7 @@
 use crate::event::{ClientEvent, ClusterEvent, Impairment, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use metadata::{
     image::PartitionImage,
     record::{ConfigResource, Record},
@@ -39,7 +40,6 @@ use protocol::{
     ids::{BrokerId, TopicPartition},
     quota::QuotaKind,
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 const SECOND: u64 = 1_000_000_000;
 /// The longest allowed time without an acknowledgement, in nanoseconds. It is extended by the amount by which
@@ -80,26 +80,26 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct ProgressUnderMinorityFault {
-    faults: BTreeMap<u32, (&'static str, Impairment)>,
+    faults: SortedMap<u32, (&'static str, Impairment)>,
     /// The nodes that have emitted a controller event.
-    controllers: BTreeSet<BrokerId>,
+    controllers: SortedSet<BrokerId>,
     /// The records that have no result yet, with their send times.
-    waiting: BTreeMap<Flow, BTreeMap<RecordTag, u64>>,
+    waiting: SortedMap<Flow, SortedMap<RecordTag, u64>>,
     /// The host of each producer.
-    hosts: BTreeMap<u32, BrokerId>,
+    hosts: SortedMap<u32, BrokerId>,
     /// The last time at which each flow made progress or was exempt.
-    progress_at: BTreeMap<Flow, u64>,
+    progress_at: SortedMap<Flow, u64>,
     /// For each flow's current run of failed sends: when the first was sent, and when the last one failed. A failure is
     /// not progress.
-    failing: BTreeMap<Flow, (u64, u64)>,
+    failing: SortedMap<Flow, (u64, u64)>,
     /// The time at which each out-of-sync replica left the ISR.
-    left_isr_at: BTreeMap<(TopicPartition, BrokerId), u64>,
+    left_isr_at: SortedMap<(TopicPartition, BrokerId), u64>,
     /// The last time at which each node was under a fault.
-    impaired_at: BTreeMap<BrokerId, u64>,
+    impaired_at: SortedMap<BrokerId, u64>,
     /// The last time at which each node's process stopped or crashed.
-    stopped_at: BTreeMap<BrokerId, u64>,
+    stopped_at: SortedMap<BrokerId, u64>,
     /// The leader and the send time of each partition's pending AlterPartition request.
-    pending_alter: BTreeMap<TopicPartition, (BrokerId, u64)>,
+    pending_alter: SortedMap<TopicPartition, (BrokerId, u64)>,
     /// The last time at which the producers had a quota.
     quota_at: Option<u64>,
     next_check: u64,
@@ -110,18 +110,18 @@ struct ProgressUnderMinorityFault {
 
 /// The nodes and links that are impaired at one point in time.
 struct Impaired {
-    nodes: BTreeSet<BrokerId>,
+    nodes: SortedSet<BrokerId>,
     links: Vec<(BrokerId, BrokerId)>,
 }
 
 /// A partition's replicas and the voters, each with the number of failures that the set tolerates.
 struct Tolerance<'a> {
-    sets: [(&'a BTreeSet<BrokerId>, usize); 2],
+    sets: [(&'a SortedSet<BrokerId>, usize); 2],
 }
 
 impl Tolerance<'_> {
     /// Returns whether the nodes in `excluded`, plus one end of each faulty link, can be excluded within the tolerance.
-    fn tolerates(&self, excluded: &BTreeSet<BrokerId>, links: &[(BrokerId, BrokerId)]) -> bool {
+    fn tolerates(&self, excluded: &SortedSet<BrokerId>, links: &[(BrokerId, BrokerId)]) -> bool {
         if self.sets.iter().any(|(set, spare)| excluded.intersection(set).count() > *spare) {
             return false;
         }
@@ -140,7 +140,7 @@ impl Tolerance<'_> {
 
 impl ProgressUnderMinorityFault {
     fn impaired(&self) -> Impaired {
-        let mut impaired = Impaired { nodes: BTreeSet::new(), links: Vec::new() };
+        let mut impaired = Impaired { nodes: SortedSet::new(), links: Vec::new() };
         for (_, impairs) in self.faults.values() {
             match impairs {
                 Impairment::Nodes(nodes) | Impairment::Stale(nodes) => {
@@ -156,12 +156,12 @@ impl ProgressUnderMinorityFault {
     fn is_exempt(&self, ledger: &Ledger, tp: TopicPartition, impaired: &Impaired, now: u64) -> bool {
         // Deleted topics are exempt.
         let Some(state) = ledger.image.partition(tp).filter(|_| !ledger.is_exposed(tp)) else { return true };
-        let replicas: BTreeSet<BrokerId> =
+        let replicas: SortedSet<BrokerId> =
             state.replicas.iter().filter(|id| !state.adding_replicas.contains(id)).copied().collect();
         let catches_up = |id: &&BrokerId| !state.isr.contains(id) && self.may_catch_up(ledger, tp, state, **id, now);
         let excluded = impaired.nodes.iter().chain(replicas.iter().filter(catches_up)).copied().collect();
         let votes = |id: &BrokerId| self.faults.is_empty() || !ledger.catching_up.contains(id);
-        let voting: BTreeSet<BrokerId> = self.controllers.iter().copied().filter(votes).collect();
+        let voting: SortedSet<BrokerId> = self.controllers.iter().copied().filter(votes).collect();
         let minority = ledger.controllers.saturating_sub(1) / 2;
         let Some(spare_voters) = minority.checked_sub(self.controllers.len() - voting.len()) else { return true };
         let tolerance = Tolerance {
@@ -226,8 +226,8 @@ impl ProgressUnderMinorityFault {
         if ledger.image.security.quotas().any(|(_, quotas)| quotas.contains_key(&QuotaKind::ProducerByteRate)) {
             self.quota_at = Some(now);
         }
-        let mut exempt = BTreeMap::new();
-        let mut stalls: BTreeMap<TopicPartition, (u64, RecordTag)> = BTreeMap::new();
+        let mut exempt = SortedMap::new();
+        let mut stalls: SortedMap<TopicPartition, (u64, RecordTag)> = SortedMap::new();
         for ((tp, writer), records) in &self.waiting {
             let Some((tag, invoked)) = records.first_key_value() else { continue };
             let is_impaired = self.hosts.get(writer).is_some_and(|host| impaired.nodes.contains(host));

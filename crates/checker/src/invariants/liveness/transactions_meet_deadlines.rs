@@ -8,9 +8,9 @@
 use super::{Schedule, overdue};
 use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Exemption, NEVER};
+use collections::SortedMap;
 use metadata::image::Image;
 use protocol::ids::{BrokerId, CoordinatorEpoch, TopicPartition};
-use std::collections::BTreeMap;
 use transactions::{
     metadata::{TransactionMetadata, TransactionState},
     record::TransactionalId,
@@ -20,7 +20,7 @@ use transactions::{
 struct Phase {
     began_at: u64,
     /// When a marker of its producer was committed in each partition, and the marker's coordinator epoch.
-    markers: BTreeMap<TopicPartition, (u64, CoordinatorEpoch)>,
+    markers: SortedMap<TopicPartition, (u64, CoordinatorEpoch)>,
 }
 
 /// Detects transactions that stay in a state for longer than the parties that they need can explain.
@@ -33,7 +33,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct TransactionsMeetDeadlines {
     schedule: Schedule,
-    phases: BTreeMap<TransactionalId, Phase>,
+    phases: SortedMap<TransactionalId, Phase>,
 }
 
 impl Phase {
@@ -105,7 +105,7 @@ impl Check for TransactionsMeetDeadlines {
             if !change.after.as_deref().is_some_and(crate::ledger::is_in_progress) {
                 self.phases.remove(&change.id);
             } else if before != after {
-                self.phases.insert(change.id.clone(), Phase { began_at: observed.at, markers: BTreeMap::new() });
+                self.phases.insert(change.id.clone(), Phase { began_at: observed.at, markers: SortedMap::new() });
             }
         }
         for (tp, batch) in &ledger.newly_committed {

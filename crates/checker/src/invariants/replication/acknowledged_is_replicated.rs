@@ -5,8 +5,8 @@
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Replica;
 use broker_event::ReplicaEvent;
+use collections::SortedSet;
 use protocol::ids::BrokerId;
-use std::collections::BTreeSet;
 
 /// Detects produce acknowledgements that are sent before the batch is replicated.
 pub const INVARIANT: Invariant = Invariant {
@@ -68,7 +68,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let replicas = ledger.nodes.iter().filter_map(|(id, node)| Some((id, node.replicas.get(partition)?)));
     // A leader that has not seen a reassignment yet still counts the in-sync replicas that it has removed.
     let removed = replica.isr.iter().filter_map(|id| Some((id, ledger.unassigned_replica(*id, *partition)?)));
-    let holders = replicas.chain(removed).filter(holds).map(|(id, _)| id).collect::<BTreeSet<_>>().len();
+    let holders = replicas.chain(removed).filter(holds).map(|(id, _)| id).collect::<SortedSet<_>>().len();
     let needed = ledger.min_isr.get(partition).copied().unwrap_or(1).max(ledger.min_isr_lower_bound(*partition));
     if holders < needed {
         return violation(format!("which is on {holders} replicas, but {needed} are required"));

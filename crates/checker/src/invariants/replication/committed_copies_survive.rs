@@ -9,9 +9,9 @@ use crate::event::{ClusterEvent, DiskChange};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// The cause of a replica's data loss.
@@ -41,18 +41,18 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct CommittedCopiesSurvive {
     /// The leader that each follower replicates from.
-    leaders: BTreeMap<(BrokerId, TopicPartition), BrokerId>,
-    losses: BTreeMap<(BrokerId, TopicPartition), Loss>,
+    leaders: SortedMap<(BrokerId, TopicPartition), BrokerId>,
+    losses: SortedMap<(BrokerId, TopicPartition), Loss>,
     /// The log end offset of the last uncleanly elected leader. Offsets from there on are reused, even if other
     /// replicas have already deleted past them.
-    reused_from: BTreeMap<TopicPartition, Offset>,
+    reused_from: SortedMap<TopicPartition, Offset>,
     /// The offset from which each replica has quarantined its log.
-    quarantined: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    quarantined: SortedMap<(BrokerId, TopicPartition), Offset>,
     /// Replicas whose disk has failed.
-    failed: BTreeSet<(BrokerId, TopicPartition)>,
+    failed: SortedSet<(BrokerId, TopicPartition)>,
     /// Replicas that an unclean election did not wait for, and that have not rejoined the ISR since: their disk had
     /// failed, an operator had unregistered their broker, or the configuration waits for no replica.
-    passed_over: BTreeSet<(BrokerId, TopicPartition)>,
+    passed_over: SortedSet<(BrokerId, TopicPartition)>,
 }
 
 /// Returns whether a replica has an intact copy of a committed batch.
@@ -186,7 +186,7 @@ impl CommittedCopiesSurvive {
     }
 
     /// Clears the exemptions of replicas in the ISR, and the partition's loss state once all replicas are in sync.
-    fn isr_changed(&mut self, ledger: &Ledger, tp: TopicPartition, isr: &BTreeSet<BrokerId>) {
+    fn isr_changed(&mut self, ledger: &Ledger, tp: TopicPartition, isr: &SortedSet<BrokerId>) {
         self.passed_over.retain(|(broker, passed_over)| *passed_over != tp || !isr.contains(broker));
         if ledger.image.partition(tp).is_some_and(|state| state.replicas.iter().all(|id| isr.contains(id))) {
             self.losses.retain(|(_, lossy), _| *lossy != tp);

@@ -5,9 +5,9 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// Tracks the replicas that must catch up after a crash, and checks that the controller excludes them.
@@ -29,18 +29,18 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct CrashedReplicaIsIneligible {
     /// The brokers that crashed and have not registered again.
-    crashed: BTreeSet<BrokerId>,
+    crashed: SortedSet<BrokerId>,
     /// The brokers whose current incarnation has opened a log.
-    opened: BTreeSet<BrokerId>,
+    opened: SortedSet<BrokerId>,
     /// The brokers whose current incarnation has not registered yet, and therefore has not changed its logs. Its
     /// registration request may still arrive.
-    unregistered: BTreeSet<BrokerId>,
+    unregistered: SortedSet<BrokerId>,
     /// The replicas that were stopped but not deleted: their broker is closing its logs, and may have written the clean
     /// shutdown file by the time the process exits.
-    stopping: BTreeSet<(BrokerId, TopicPartition)>,
+    stopping: SortedSet<(BrokerId, TopicPartition)>,
     /// The replicas that have yet to catch up, each with the broker epoch under which it must fetch.
-    excluded: BTreeMap<(TopicPartition, BrokerId), BrokerEpoch>,
-    epoch_starts: BTreeMap<(TopicPartition, BrokerId), Offset>,
+    excluded: SortedMap<(TopicPartition, BrokerId), BrokerEpoch>,
+    epoch_starts: SortedMap<(TopicPartition, BrokerId), Offset>,
     /// The time of the last unchecked metadata change. The records of one batch are checked together, once time has
     /// advanced.
     changed_at: Option<u64>,

@@ -8,8 +8,8 @@
 use crate::event::{ClusterEvent, Impairment};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// How late a response may be on a slow CPU, in nanoseconds. It is shorter than the time that the client keeps waiting,
 /// because a disconnect would also end the wait.
@@ -31,10 +31,10 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct DelayedProducesComplete {
-    waiting: BTreeSet<Wait>,
+    waiting: SortedSet<Wait>,
     serial: u64,
     /// The paused nodes, by fault id.
-    paused: BTreeMap<u32, Vec<i32>>,
+    paused: SortedMap<u32, Vec<i32>>,
 }
 
 impl DelayedProducesComplete {

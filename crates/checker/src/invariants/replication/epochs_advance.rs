@@ -5,9 +5,9 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::SortedMap;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
-use std::collections::BTreeMap;
 
 /// Checks leader epochs and partition epochs in metadata records and in replica state changes.
 pub const INVARIANT: Invariant = Invariant {
@@ -19,8 +19,8 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct EpochsAdvance {
-    on_replica: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
-    leaders: BTreeMap<(TopicPartition, LeaderEpoch), BrokerId>,
+    on_replica: SortedMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    leaders: SortedMap<(TopicPartition, LeaderEpoch), BrokerId>,
 }
 
 impl EpochsAdvance {

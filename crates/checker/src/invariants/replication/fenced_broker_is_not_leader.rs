@@ -3,9 +3,9 @@
 //! the first event with a later timestamp.
 
 use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedSet;
 use metadata::record::Record;
 use protocol::ids::BrokerId;
-use std::collections::BTreeSet;
 
 /// Detects fenced or shutting-down brokers that are still leaders or ISR members.
 pub const INVARIANT: Invariant = Invariant {
@@ -27,7 +27,7 @@ impl Check for FencedBrokerIsNotLeader {
             return Ok(());
         }
         self.changed_at = None;
-        let inactive: BTreeSet<BrokerId> = ledger
+        let inactive: SortedSet<BrokerId> = ledger
             .image
             .brokers()
             .filter(|(_, broker)| broker.fenced || broker.controlled_shutdown)

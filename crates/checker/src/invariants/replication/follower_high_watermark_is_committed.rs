@@ -7,9 +7,9 @@
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
+use collections::SortedMap;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::BTreeMap;
 
 /// Detects follower high watermarks that cover uncommitted or divergent records.
 pub const INVARIANT: Invariant = Invariant {
@@ -22,7 +22,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct FollowerHighWatermarkIsCommitted {
     /// The start of the first gap of each replica that was elected with one, and has not led since.
-    accepted_gaps: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    accepted_gaps: SortedMap<(BrokerId, TopicPartition), Offset>,
 }
 
 impl FollowerHighWatermarkIsCommitted {

@@ -7,8 +7,8 @@
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};
 use broker_event::ReplicaEvent;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::BTreeMap;
 use storage::event::{AppendOrigin, LogEvent};
 
 /// A follower's leader and leader epoch, and the offset up to which their logs have been compared.
@@ -28,7 +28,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct FollowerLogIsLeaderPrefix {
-    following: BTreeMap<(BrokerId, TopicPartition), FollowerState>,
+    following: SortedMap<(BrokerId, TopicPartition), FollowerState>,
 }
 
 impl Check for FollowerLogIsLeaderPrefix {

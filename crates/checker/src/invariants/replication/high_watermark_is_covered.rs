@@ -4,8 +4,8 @@
 
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::BTreeMap;
 
 /// Checks every high watermark update against the replicas' logs and the ISR size.
 pub const INVARIANT: Invariant = Invariant {
@@ -16,7 +16,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct HighWatermarkIsCovered {
-    last: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
+    last: SortedMap<(BrokerId, TopicPartition), (LeaderEpoch, Offset)>,
 }
 
 impl Check for HighWatermarkIsCovered {
@@ -107,9 +107,9 @@ fn within_log(
 mod tests {
     use super::*;
     use crate::invariants::fixture::{Fixture, orders, partition_of};
+    use collections::SortedSet;
     use metadata::record::{ConfigResource, Record};
     use protocol::ids::{BrokerEpoch, PartitionEpoch, TopicId};
-    use std::collections::BTreeSet;
     use storage::event::{AppendOrigin, LogEvent};
     use uuid::Uuid;
 
@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn check_fails_when_leader_uses_lower_min_isr_than_topic() {
         let verdict = |min_isr: &str, replicas: &[i32], alone: bool| {
-            let in_sync: BTreeSet<_> = if alone { &[1] } else { replicas }.iter().copied().map(BrokerId).collect();
+            let in_sync: SortedSet<_> = if alone { &[1] } else { replicas }.iter().copied().map(BrokerId).collect();
             let other = TopicPartition { topic_id: TopicId(Uuid::from_u128(77)), ..orders() };
             let topic = Record::Topic { name: "other".into(), topic_id: other.topic_id };
             let (resource, name) = (ConfigResource::Topic("other".into()), "min.insync.replicas".into());

@@ -5,8 +5,8 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, TopicPartition};
-use std::collections::BTreeMap;
 
 /// Tolerance for clocks that drift by up to 50 %, and (`SLACK`) for a leader that reports its proposal slightly late.
 const DRIFT_FACTOR: u64 = 2;
@@ -25,7 +25,7 @@ struct IsrExpansionNeedsRecentFetch {
     /// `replica.lag.time.max.ms`, in nanoseconds.
     lag_max: u64,
     /// The time of the last fetch, by leader, partition and follower, in nanoseconds.
-    fetched: BTreeMap<(BrokerId, TopicPartition, BrokerId), u64>,
+    fetched: SortedMap<(BrokerId, TopicPartition, BrokerId), u64>,
 }
 
 impl Check for IsrExpansionNeedsRecentFetch {

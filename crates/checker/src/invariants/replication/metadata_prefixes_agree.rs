@@ -5,10 +5,11 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::SortedMap;
 use metadata::event::ControllerEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, MetadataOffset};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// Compares the metadata records and images of all nodes.
 pub const INVARIANT: Invariant = Invariant {
@@ -20,7 +21,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct MetadataPrefixesAgree {
-    records: BTreeMap<MetadataOffset, (BrokerId, Arc<Record>)>,
+    records: SortedMap<MetadataOffset, (BrokerId, Arc<Record>)>,
 }
 
 impl Check for MetadataPrefixesAgree {

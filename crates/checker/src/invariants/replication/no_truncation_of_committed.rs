@@ -17,9 +17,9 @@ use crate::event::{ClusterEvent, DiskChange};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use metadata::record::ConfigResource;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// Detects truncations that remove committed batches.
@@ -34,17 +34,17 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct NoTruncationOfCommitted {
     /// For each partition, the first offset that each leader epoch committed.
-    committed_in: BTreeMap<TopicPartition, BTreeMap<Offset, LeaderEpoch>>,
+    committed_in: SortedMap<TopicPartition, SortedMap<Offset, LeaderEpoch>>,
     /// The leader epoch in which each follower is fetching.
-    follows_in: BTreeMap<(BrokerId, TopicPartition), LeaderEpoch>,
+    follows_in: SortedMap<(BrokerId, TopicPartition), LeaderEpoch>,
     /// The replicas in which recovery found a gap, and that have not advanced as members of the ISR since.
-    repairing: BTreeSet<(BrokerId, TopicPartition)>,
+    repairing: SortedSet<(BrokerId, TopicPartition)>,
     /// The partitions that a cleaner has worked on, whatever their `cleanup.policy` is now.
-    cleaned: BTreeSet<TopicPartition>,
+    cleaned: SortedSet<TopicPartition>,
     /// For each partition, the end of the last offset range in which any replica has cleaned or lost records.
-    changed_below: BTreeMap<TopicPartition, Offset>,
+    changed_below: SortedMap<TopicPartition, Offset>,
     /// The paths of the files without records in which a bit has flipped, by broker.
-    flipped: BTreeSet<(BrokerId, String)>,
+    flipped: SortedSet<(BrokerId, String)>,
 }
 
 impl NoTruncationOfCommitted {

@@ -4,8 +4,8 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::SortedMap;
 use protocol::ids::{BrokerEpoch, BrokerId};
-use std::collections::BTreeMap;
 
 /// Detects broker epochs that are reused or that decrease.
 pub const INVARIANT: Invariant = Invariant {
@@ -19,9 +19,9 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct OneBrokerEpoch {
     /// The current incarnation of each broker: the number of times that it has started.
-    incarnations: BTreeMap<BrokerId, u64>,
-    owners: BTreeMap<BrokerEpoch, (BrokerId, u64)>,
-    largest: BTreeMap<BrokerId, BrokerEpoch>,
+    incarnations: SortedMap<BrokerId, u64>,
+    owners: SortedMap<BrokerEpoch, (BrokerId, u64)>,
+    largest: SortedMap<BrokerId, BrokerEpoch>,
 }
 
 impl Check for OneBrokerEpoch {

@@ -2,8 +2,8 @@
 //! batch on every replica (KIP-101, KIP-279).
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
-use std::collections::BTreeMap;
 use storage::event::{AppendOrigin, LogEvent};
 
 /// Detects split brain: two leaders, or two different batches at one offset, in the same leader epoch.
@@ -17,7 +17,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct OneLeaderPerEpoch {
-    appending: BTreeMap<(TopicPartition, LeaderEpoch), BrokerId>,
+    appending: SortedMap<(TopicPartition, LeaderEpoch), BrokerId>,
 }
 
 impl Check for OneLeaderPerEpoch {

@@ -3,9 +3,9 @@
 //! the leader together with every other in-sync replica.
 
 use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedSet;
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, TopicPartition};
-use std::collections::BTreeSet;
 
 /// Checks the replicas and the ISR in each metadata record that ends a reassignment.
 pub const INVARIANT: Invariant = Invariant {
@@ -16,11 +16,11 @@ pub const INVARIANT: Invariant = Invariant {
 };
 
 fn check_end(tp: TopicPartition, before: &PartitionImage, after: &PartitionImage) -> Result<(), String> {
-    let set = |brokers: &[BrokerId]| -> BTreeSet<BrokerId> { brokers.iter().copied().collect() };
+    let set = |brokers: &[BrokerId]| -> SortedSet<BrokerId> { brokers.iter().copied().collect() };
     let (replicas, isr) = (set(&after.replicas), set(&after.isr));
-    let target: BTreeSet<BrokerId> =
+    let target: SortedSet<BrokerId> =
         set(&before.replicas).difference(&set(&before.removing_replicas)).copied().collect();
-    let original: BTreeSet<BrokerId> =
+    let original: SortedSet<BrokerId> =
         set(&before.replicas).difference(&set(&before.adding_replicas)).copied().collect();
     if before.leader.is_some() && after.leader.is_none() && replicas.is_disjoint(&set(&before.isr)) {
         return Err(format!("{tp}: the end of a reassignment removed the leader and all of ISR {:?}", before.isr));

@@ -5,8 +5,8 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// The maximum number of truncation rounds of one replica in one leader epoch.
@@ -21,10 +21,10 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct TruncationConverges {
-    rounds: BTreeMap<(BrokerId, TopicPartition), (LeaderEpoch, u32)>,
+    rounds: SortedMap<(BrokerId, TopicPartition), (LeaderEpoch, u32)>,
     /// The replicas whose log was just reset to the leader's log start offset. A reset is not a truncation round, and
     /// may repeat while records are deleted faster than they are replicated.
-    reset: BTreeSet<(BrokerId, TopicPartition)>,
+    reset: SortedSet<(BrokerId, TopicPartition)>,
 }
 
 impl Check for TruncationConverges {

@@ -2,9 +2,9 @@
 //! election by marking the partition as recovering (KIP-966).
 
 use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedSet;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, TopicPartition};
-use std::collections::BTreeSet;
 
 /// Checks every leader election against the partition's previous ISR and ELR.
 pub const INVARIANT: Invariant = Invariant {
@@ -27,8 +27,8 @@ fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), Strin
     // The record that completes a reassignment may elect a replica that it adds to the ISR: that replica was in the
     // leader's maximal ISR.
     let stays = |id: &&BrokerId| !old.removing_replicas.contains(id);
-    let target: BTreeSet<&BrokerId> = old.replicas.iter().filter(stays).collect();
-    let is_complete = new.replicas.iter().collect::<BTreeSet<_>>() == target;
+    let target: SortedSet<&BrokerId> = old.replicas.iter().filter(stays).collect();
+    let is_complete = new.replicas.iter().collect::<SortedSet<_>>() == target;
     let reassigned = old.is_reassigning() && !new.is_reassigning() && is_complete && new.isr.contains(leader);
     let complete = old.isr.contains(leader) || old.elr.contains(leader) || reassigned;
     if !complete && new.leader_recovery_state != LeaderRecoveryState::Recovering {

@@ -4,9 +4,9 @@
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, DirectoryId};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Compares each committed voter set with its neighbour in the log.
 pub const INVARIANT: Invariant = Invariant {
@@ -19,7 +19,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct VotersChangeOneAtATime {
     /// The voters, by the index of the entry that lists them.
-    history: BTreeMap<u64, BTreeSet<(BrokerId, DirectoryId)>>,
+    history: SortedMap<u64, SortedSet<(BrokerId, DirectoryId)>>,
 }
 
 impl Check for VotersChangeOneAtATime {
@@ -32,7 +32,7 @@ impl Check for VotersChangeOneAtATime {
             }
             _ => return Ok(()),
         };
-        let (node, voters): (_, BTreeSet<_>) = (observed.broker, voters.clone().into_iter().collect());
+        let (node, voters): (_, SortedSet<_>) = (observed.broker, voters.clone().into_iter().collect());
         let known = self.history.entry(index).or_insert_with(|| voters.clone());
         if *known != voters {
             return Err(format!("Raft entry {index} has the voters {voters:?} on {node}, and {known:?} elsewhere"));

@@ -10,9 +10,9 @@
 use crate::event::{TenantEvent, TenantReply};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::SortedSet;
 use groups::record::Record as GroupRecord;
 use metadata::record::Record;
-use std::collections::BTreeSet;
 
 /// Compares each response that a tenant gets, and each change that it causes, with the reference model.
 pub const INVARIANT: Invariant = Invariant {
@@ -25,7 +25,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct AccessNeedsPermission {
     /// The requests that have changed the metadata or committed an offset.
-    performed: BTreeSet<u64>,
+    performed: SortedSet<u64>,
 }
 
 /// Returns the number in the place of a record where a tenant puts the id of its request.

@@ -1,8 +1,8 @@
 //! Pure. What the faults of a run mean for the background work of a broker, such as moves and deletions.
 
 use crate::event::{ClusterEvent, Impairment};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::BrokerId;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The faults that make disk operations fail.
 const DISK_ERRORS: [&str; 7] =
@@ -12,9 +12,9 @@ const DISK_ERRORS: [&str; 7] =
 #[derive(Default)]
 pub struct ActiveFaults {
     /// The active faults, each with the nodes on which it makes disk operations fail.
-    active: BTreeMap<u32, Vec<i32>>,
+    active: SortedMap<u32, Vec<i32>>,
     /// The nodes that are down.
-    down: BTreeSet<i32>,
+    down: SortedSet<i32>,
     /// The time of the latest change to these, in nanoseconds.
     changed_at: u64,
 }

@@ -15,9 +15,9 @@ use crate::invariants::{
     AnyEvent, Check, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, RunEnd,
 };
 use crate::ledger::{Exemption, Visibility};
+use collections::{SortedMap, SortedSet};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::{CleanedBatch, LogEvent};
 
 /// A keyed record whose offset is known.
@@ -33,11 +33,11 @@ struct KnownRecord {
 /// The records of one partition whose offsets clients have seen.
 #[derive(Default)]
 struct PartitionHistory {
-    records: BTreeMap<Offset, KnownRecord>,
+    records: SortedMap<Offset, KnownRecord>,
     /// The keys of all records that clients have seen at lost offsets.
-    displaced: BTreeSet<(Offset, u32)>,
+    displaced: SortedSet<(Offset, u32)>,
     /// The offsets of records without a key.
-    unkeyed: BTreeSet<Offset>,
+    unkeyed: SortedSet<Offset>,
 }
 
 impl PartitionHistory {
@@ -73,12 +73,12 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct CompactionKeepsLatestValue {
     /// The key and the send time, in nanoseconds, of each keyed record.
-    keys: BTreeMap<RecordTag, (RecordKey, u64)>,
-    partitions: BTreeMap<NamedPartition, PartitionHistory>,
+    keys: SortedMap<RecordTag, (RecordKey, u64)>,
+    partitions: SortedMap<NamedPartition, PartitionHistory>,
     /// The records whose result or offset is unknown, by the name of their destination partition.
-    indeterminate: BTreeMap<PartitionName, BTreeMap<RecordTag, RecordKey>>,
+    indeterminate: SortedMap<PartitionName, SortedMap<RecordTag, RecordKey>>,
     /// The topics that have ever been compacted, because brokers see a change of `cleanup.policy` late.
-    compacted: BTreeSet<TopicId>,
+    compacted: SortedSet<TopicId>,
 }
 
 impl Check for CompactionKeepsLatestValue {
@@ -252,7 +252,7 @@ impl CompactionKeepsLatestValue {
         partition: &PartitionHistory,
     ) -> Result<(), String> {
         let deleted = ledger.deleted_below(name.by_id());
-        let mut keys: BTreeMap<u32, Vec<(Offset, KnownRecord)>> = BTreeMap::new();
+        let mut keys: SortedMap<u32, Vec<(Offset, KnownRecord)>> = SortedMap::new();
         for (offset, known) in
             partition.records.range(deleted..).filter(|(at, _)| !ledger.is_skipped(name.by_id(), **at))
         {

@@ -14,15 +14,15 @@ use crate::event::{ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordK
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::{DirectoryAction, ReplicaEvent};
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::{CleanedBatch, LogEvent};
 
 /// What a replica or a future replica holds.
 #[derive(Default)]
 struct HeldLog {
     /// The offsets of the records that the log is known to have.
-    records: BTreeSet<Offset>,
+    records: SortedSet<Offset>,
     end: Offset,
 }
 
@@ -32,7 +32,7 @@ struct KeyHistory {
     /// The number of sends whose offsets are unknown, or which may have been written twice.
     unknown: usize,
     /// The offsets of the others, each with whether it is a tombstone.
-    offsets: BTreeMap<Offset, bool>,
+    offsets: SortedMap<Offset, bool>,
 }
 
 /// Checks the offsets that each copy of a compacted log skips.
@@ -51,14 +51,14 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct CopiesMissNoDeletion {
     /// The logs by broker and partition, and by whether they are future replicas.
-    logs: BTreeMap<(BrokerId, TopicPartition, bool), HeldLog>,
+    logs: SortedMap<(BrokerId, TopicPartition, bool), HeldLog>,
     /// The key of each record whose idempotent send has no result yet.
-    sending: BTreeMap<RecordTag, RecordKey>,
-    keys: BTreeMap<(PartitionName, u32), KeyHistory>,
+    sending: SortedMap<RecordTag, RecordKey>,
+    keys: SortedMap<(PartitionName, u32), KeyHistory>,
     /// The key of each tombstone.
-    tombstones: BTreeMap<(TopicPartition, Offset), (PartitionName, u32)>,
+    tombstones: SortedMap<(TopicPartition, Offset), (PartitionName, u32)>,
     /// The tombstones that a cleaner removed as the last records of their keys, with the earlier values.
-    expired: BTreeMap<(TopicPartition, Offset), Vec<Offset>>,
+    expired: SortedMap<(TopicPartition, Offset), Vec<Offset>>,
 }
 
 impl CopiesMissNoDeletion {

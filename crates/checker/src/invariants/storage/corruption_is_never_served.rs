@@ -11,8 +11,8 @@ use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// The maximum time that a response may be in flight, in nanoseconds.
@@ -29,9 +29,9 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct CorruptionIsNeverServed {
     /// The replicas that have ever been the leader of their partition.
-    led: BTreeSet<(BrokerId, TopicPartition)>,
+    led: SortedSet<(BrokerId, TopicPartition)>,
     /// The time at which any of those replicas last truncated its log, in nanoseconds.
-    truncated_at: BTreeMap<TopicPartition, u64>,
+    truncated_at: SortedMap<TopicPartition, u64>,
 }
 
 impl CorruptionIsNeverServed {

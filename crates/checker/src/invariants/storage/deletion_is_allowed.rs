@@ -10,9 +10,9 @@ use crate::event::{ClientEvent, ClusterEvent, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// How long after it was sent a DeleteRecords request may take effect, in nanoseconds. The client retries for 10
@@ -36,31 +36,31 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct DeletionIsAllowed {
     /// The highest offset that DeleteRecords has requested for each partition.
-    requested: BTreeMap<TopicPartition, Offset>,
+    requested: SortedMap<TopicPartition, Offset>,
     /// The time until which a request to delete all committed records may still take effect, in nanoseconds.
-    delete_all_until: BTreeMap<TopicPartition, u64>,
+    delete_all_until: SortedMap<TopicPartition, u64>,
     /// The smallest retention limits that each topic has ever had, because brokers see config changes late.
-    retention: BTreeMap<TopicId, Retention>,
+    retention: SortedMap<TopicId, Retention>,
     /// The configs that each topic has had ever since its creation.
-    overridden: BTreeSet<(TopicId, String)>,
+    overridden: SortedSet<(TopicId, String)>,
     /// The replicas that must apply the latest DeleteRecords request before it is acknowledged.
-    pending: BTreeMap<TopicPartition, Option<PendingDeletion>>,
+    pending: SortedMap<TopicPartition, Option<PendingDeletion>>,
     /// The send time of each unacknowledged record, in nanoseconds.
-    sent_at: BTreeMap<RecordTag, u64>,
+    sent_at: SortedMap<RecordTag, u64>,
     /// The send time of each record that was acknowledged with acks=all and has not been deleted.
-    kept: BTreeMap<TopicPartition, BTreeMap<Offset, u64>>,
+    kept: SortedMap<TopicPartition, SortedMap<Offset, u64>>,
     /// The offset up to which a broker with an unreliable clock has deleted. Acknowledgements for lower offsets may
     /// still arrive.
-    deleted_by_wrong_clock: BTreeMap<TopicPartition, Offset>,
+    deleted_by_wrong_clock: SortedMap<TopicPartition, Offset>,
     /// The log start offset of each replica, in the current incarnation of its broker.
-    starts: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    starts: SortedMap<(BrokerId, TopicPartition), Offset>,
     /// The minimum log start offset with which a replica may become leader, given the deletions acknowledged while it
     /// was live.
-    min_start: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    min_start: SortedMap<(BrokerId, TopicPartition), Offset>,
     /// The highest offset up to which any replica has deleted.
-    max_deleted: BTreeMap<TopicPartition, Offset>,
+    max_deleted: SortedMap<TopicPartition, Offset>,
     /// The start time of each broker that started while its clock was ahead, and therefore cannot detect that.
-    started_with_wrong_clock: BTreeMap<i32, u64>,
+    started_with_wrong_clock: SortedMap<i32, u64>,
 }
 
 /// A topic's retention limits.
@@ -103,7 +103,7 @@ struct PendingDeletion {
     /// The leader epoch at the time of the request.
     leader_epoch: LeaderEpoch,
     /// The replicas that have stayed in the ISR since the request, with their broker epochs.
-    in_sync: BTreeMap<BrokerId, BrokerEpoch>,
+    in_sync: SortedMap<BrokerId, BrokerEpoch>,
 }
 
 impl DeletionIsAllowed {

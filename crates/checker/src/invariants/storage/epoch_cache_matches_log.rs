@@ -4,8 +4,8 @@
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, CompactionHistory, Replica};
+use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
 /// Compares each log's leader epoch cache with its batches.
@@ -19,7 +19,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct EpochCacheMatchesLog {
     /// The truncation offset of each log that has not reported its epochs since the truncation.
-    truncated: BTreeMap<(BrokerId, TopicPartition), Offset>,
+    truncated: SortedMap<(BrokerId, TopicPartition), Offset>,
 }
 
 /// Computes the leader epoch entries from a replica's batches at and after `start`.

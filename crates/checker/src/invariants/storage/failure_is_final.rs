@@ -3,9 +3,9 @@
 //! (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedSet;
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::observe::Event;
-use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 /// Detects appends and fsyncs on a log that has had an I/O error.
@@ -18,7 +18,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct FailureIsFinal {
-    failed: BTreeSet<(BrokerId, TopicPartition)>,
+    failed: SortedSet<(BrokerId, TopicPartition)>,
 }
 
 impl Check for FailureIsFinal {

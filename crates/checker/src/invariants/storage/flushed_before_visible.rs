@@ -4,9 +4,9 @@
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Detects reads of unsynced records from topics with `flush.messages=1`.
 pub const INVARIANT: Invariant = Invariant {
@@ -18,11 +18,11 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct FlushedBeforeVisible {
     /// The topics that have had `flush.messages=1` since before their first committed record.
-    flushing_topics: BTreeSet<TopicId>,
+    flushing_topics: SortedSet<TopicId>,
     /// The broker that most recently became leader of each partition. Restored metadata may name a much older leader.
-    last_leaders: BTreeMap<TopicPartition, BrokerId>,
+    last_leaders: SortedMap<TopicPartition, BrokerId>,
     /// How far that leader had synced when its high watermark last moved. It may lose its disk while a response travels.
-    synced_when_served: BTreeMap<TopicPartition, Offset>,
+    synced_when_served: SortedMap<TopicPartition, Offset>,
 }
 
 impl FlushedBeforeVisible {

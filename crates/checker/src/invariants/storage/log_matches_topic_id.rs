@@ -2,8 +2,8 @@
 //! and none from an earlier topic of the same name (KAFKA-14616).
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 /// Detects logs that are opened with records of another topic.
@@ -17,7 +17,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct LogMatchesTopicId {
     /// The replicas that were ever opened or written to.
-    known: BTreeSet<(BrokerId, TopicPartition)>,
+    known: SortedSet<(BrokerId, TopicPartition)>,
 }
 
 /// Returns whether any replica ever appended this batch to the partition.

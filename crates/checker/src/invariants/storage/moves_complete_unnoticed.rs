@@ -9,8 +9,8 @@ use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
 use broker_event::{DirectoryAction, ReplicaEvent};
+use collections::SortedMap;
 use protocol::ids::{BrokerId, TopicPartition};
-use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
 /// How long a move may take without faults, in nanoseconds. The controller must record it, so this covers a failover.
@@ -32,9 +32,9 @@ pub const INVARIANT: Invariant = Invariant {
 struct MovesCompleteUnnoticed {
     faults: ActiveFaults,
     /// The start time of each move that must complete, in nanoseconds.
-    moves: BTreeMap<(BrokerId, TopicPartition), u64>,
+    moves: SortedMap<(BrokerId, TopicPartition), u64>,
     /// The time at which each log was last frozen, in nanoseconds.
-    frozen_at: BTreeMap<(BrokerId, TopicPartition), u64>,
+    frozen_at: SortedMap<(BrokerId, TopicPartition), u64>,
 }
 
 impl MovesCompleteUnnoticed {

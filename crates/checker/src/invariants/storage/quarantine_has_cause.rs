@@ -14,9 +14,9 @@ use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
 use broker_event::{DirectoryAction, ReplicaEvent};
+use collections::{SortedMap, SortedSet};
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// How long a repaired replica may keep its quarantined data without faults, in nanoseconds.
@@ -39,15 +39,15 @@ pub const INVARIANT: Invariant = Invariant {
 struct QuarantineHasCause {
     faults: ActiveFaults,
     /// The partitions that have had an unclean election.
-    elected_uncleanly: BTreeSet<TopicPartition>,
+    elected_uncleanly: SortedSet<TopicPartition>,
     /// The partitions that have had a corrupt replica.
-    corrupted: BTreeSet<TopicPartition>,
+    corrupted: SortedSet<TopicPartition>,
     /// The partitions that a cleaner has worked on.
-    compacted: BTreeSet<TopicPartition>,
+    compacted: SortedSet<TopicPartition>,
     /// The replicas that the running incarnation of their broker has served.
-    served: BTreeSet<(BrokerId, TopicPartition)>,
+    served: SortedSet<(BrokerId, TopicPartition)>,
     /// The corrupt replicas with quarantined data, each with the time since which it is repaired, in nanoseconds.
-    repairs: BTreeMap<(BrokerId, TopicPartition), Option<u64>>,
+    repairs: SortedMap<(BrokerId, TopicPartition), Option<u64>>,
 }
 
 impl QuarantineHasCause {

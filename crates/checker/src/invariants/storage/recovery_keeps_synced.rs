@@ -4,8 +4,8 @@
 use crate::event::{ClusterEvent, DiskChange};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Node};
+use collections::SortedSet;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::BTreeSet;
 use storage::event::LogEvent;
 
 /// Compares each recovered log with its contents before the crash.
@@ -21,7 +21,7 @@ pub const INVARIANT: Invariant = Invariant {
 struct RecoveryKeepsSynced {
     /// The replicas whose host lost power since they were last opened. All others had at most a process crash and must
     /// lose nothing. A process crash during recovery does not clear the entry, because the data stays lost.
-    lost_power: BTreeSet<(BrokerId, TopicPartition)>,
+    lost_power: SortedSet<(BrokerId, TopicPartition)>,
 }
 
 /// Checks that a batch recovered below the synced offset equals the batch that was synced there.

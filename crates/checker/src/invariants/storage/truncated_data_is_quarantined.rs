@@ -5,9 +5,9 @@
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
 use broker_event::{DirectoryAction, ReplicaEvent};
+use collections::{SortedMap, SortedSet};
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::LogEvent;
 
 /// The base offset, the leader epoch and the CRC of a batch.
@@ -25,9 +25,9 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct TruncatedDataIsQuarantined {
     /// The batches that were committed before unclean elections.
-    committed: BTreeMap<TopicPartition, BTreeSet<BatchIdentity>>,
+    committed: SortedMap<TopicPartition, SortedSet<BatchIdentity>>,
     /// The intact batches that each broker has quarantined. A repair may fetch them again, and then start over.
-    quarantined: BTreeMap<(BrokerId, TopicPartition), BTreeSet<BatchIdentity>>,
+    quarantined: SortedMap<(BrokerId, TopicPartition), SortedSet<BatchIdentity>>,
 }
 
 fn identity(batch: &Batch) -> BatchIdentity {
@@ -57,7 +57,7 @@ impl TruncatedDataIsQuarantined {
             |batch: &Batch| self.quarantined.get(&(broker, tp)).is_some_and(|kept| kept.contains(&identity(batch)));
         let is_corrupt = |id: BrokerId, batch: &Batch| ledger.is_corrupt_at(id, tp, batch.base_offset);
         let in_sync = state.isr.iter().copied().filter(|replica| to.is_none() && *replica != broker);
-        let others: BTreeSet<BrokerId> = in_sync.chain([leader]).collect();
+        let others: SortedSet<BrokerId> = in_sync.chain([leader]).collect();
         let held = |id: &BrokerId, batch: &Batch| ledger.replica(*id, tp)?.log.at(batch.base_offset).copied();
         let counts = |id: &BrokerId, batch: &Batch| *id == leader || !is_corrupt(*id, batch);
         let has = |batch: &Batch| others.iter().any(|id| held(id, batch).as_ref() == Some(batch) && counts(id, batch));

@@ -5,8 +5,8 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Node;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
 /// Checks that log recovery scans every batch that may not have been durable at a crash.
@@ -21,7 +21,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct UnflushedDataIsRecovered {
     /// The logs that were open at a crash, each with the offset ranges that the current incarnation has recovered.
-    unclean: BTreeMap<(BrokerId, TopicPartition), Vec<(Offset, Offset)>>,
+    unclean: SortedMap<(BrokerId, TopicPartition), Vec<(Offset, Offset)>>,
 }
 
 impl Check for UnflushedDataIsRecovered {

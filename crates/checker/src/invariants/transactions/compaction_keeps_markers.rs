@@ -7,8 +7,8 @@ use crate::invariants::{
     storage::compaction_keeps_latest_value::delete_retention_ms,
 };
 use crate::ledger::Exemption;
+use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
-use std::collections::BTreeMap;
 use storage::event::LogEvent;
 
 /// Checks each compaction pass against the transactions in the committed log.
@@ -23,7 +23,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct CompactionKeepsMarkers {
     /// The time at which each marker was committed, in nanoseconds.
-    committed_at: BTreeMap<(TopicPartition, Offset), u64>,
+    committed_at: SortedMap<(TopicPartition, Offset), u64>,
 }
 
 impl Check for CompactionKeepsMarkers {

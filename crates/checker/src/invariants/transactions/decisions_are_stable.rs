@@ -5,8 +5,8 @@
 //! `transaction_transitions_are_legal` checks that the coordinator never revises a decision.
 
 use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedSet;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
-use std::collections::BTreeSet;
 use transactions::metadata::TransactionMetadata;
 
 /// Compares each committed marker with the decisions in `__transaction_state`.
@@ -20,7 +20,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct DecisionsAreStable {
     /// All decisions that have been committed.
-    decisions: BTreeSet<(ProducerIdAndEpoch, TransactionResult)>,
+    decisions: SortedSet<(ProducerIdAndEpoch, TransactionResult)>,
 }
 
 impl Check for DecisionsAreStable {

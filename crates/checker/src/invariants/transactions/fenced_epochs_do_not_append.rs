@@ -6,8 +6,8 @@
 //! unless that has lost the later epoch too. A repeated marker that ends nothing may have any epoch.
 
 use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedMap;
 use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
-use std::collections::BTreeMap;
 
 /// Detects committed batches with a fenced producer epoch.
 pub const INVARIANT: Invariant = Invariant {
@@ -20,7 +20,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct FencedEpochsDoNotAppend {
     /// The highest epoch of each producer, by partition.
-    epochs: BTreeMap<(TopicPartition, ProducerId), ProducerEpoch>,
+    epochs: SortedMap<(TopicPartition, ProducerId), ProducerEpoch>,
 }
 
 impl Check for FencedEpochsDoNotAppend {

@@ -7,8 +7,8 @@
 use crate::event::{ClientEvent, TransactionName};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
+use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
-use std::collections::BTreeMap;
 
 /// Detects transactions in a partition that mix the records of several application transactions.
 pub const INVARIANT: Invariant = Invariant {
@@ -21,7 +21,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct MarkersEndOneTransaction {
     /// The application transaction that clients have seen in each transaction of a partition, by its first offset.
-    seen: BTreeMap<(TopicPartition, Offset), TransactionName>,
+    seen: SortedMap<(TopicPartition, Offset), TransactionName>,
 }
 
 impl Check for MarkersEndOneTransaction {

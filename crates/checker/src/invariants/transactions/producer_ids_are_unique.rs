@@ -6,8 +6,8 @@
 
 use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::TransactionTransition;
+use collections::{SortedMap, SortedSet};
 use protocol::ids::{ProducerEpoch, ProducerId};
-use std::collections::{BTreeMap, BTreeSet};
 use storage::event::BatchKind;
 use transactions::{metadata::TransactionState, record::TransactionalId};
 
@@ -22,9 +22,9 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct ProducerIdsAreUnique {
     /// The transactional id that each producer id was given to.
-    owners: BTreeMap<ProducerId, TransactionalId>,
+    owners: SortedMap<ProducerId, TransactionalId>,
     /// The producer ids of batches outside transactions.
-    idempotent: BTreeSet<ProducerId>,
+    idempotent: SortedSet<ProducerId>,
 }
 
 impl Check for ProducerIdsAreUnique {

@@ -10,9 +10,9 @@
 
 use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
+use collections::SortedMap;
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 use protocol::topic_name::OFFSETS_TOPIC;
-use std::collections::BTreeMap;
 use storage::event::BatchKind;
 use transactions::metadata::TransactionState;
 
@@ -27,9 +27,9 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct ProducerSequence {
     /// The current epoch and the next expected sequence number of each producer, by partition.
-    next: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
+    next: SortedMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
     /// The offset after the latest batch of each producer, by partition.
-    ends: BTreeMap<(TopicPartition, ProducerId), Offset>,
+    ends: SortedMap<(TopicPartition, ProducerId), Offset>,
 }
 
 impl Check for ProducerSequence {

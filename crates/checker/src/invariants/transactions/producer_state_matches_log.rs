@@ -8,8 +8,8 @@
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption, PartitionTransaction, PartitionTransactions};
 use broker_event::ReplicaEvent;
+use collections::SortedMap;
 use protocol::ids::{ProducerId, TopicPartition};
-use std::collections::BTreeMap;
 use storage::{event::BatchKind, producer_state::ProducerEntry};
 
 /// Compares the producer state of each new leader with its log.
@@ -27,7 +27,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let replica = ledger.replica(observed.broker, *partition).filter(|replica| replica.missing.is_empty());
     let batches = replica.map_or(&[][..], |replica| replica.log.all());
     let in_transactions = batches.iter().filter(|batch| batch.kind != BatchKind::Plain);
-    let last: BTreeMap<ProducerId, &Batch> = in_transactions.map(|batch| (batch.producer_id, batch)).collect();
+    let last: SortedMap<ProducerId, &Batch> = in_transactions.map(|batch| (batch.producer_id, batch)).collect();
     let transactions = PartitionTransactions::replay(batches);
     for (id, last) in last {
         let entry = producers.iter().find(|(known, _)| *known == id).map(|(_, entry)| entry);

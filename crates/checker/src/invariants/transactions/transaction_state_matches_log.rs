@@ -8,8 +8,8 @@
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::TransactionEvent;
+use collections::SortedMap;
 use protocol::ids::Offset;
-use std::collections::BTreeMap;
 use transactions::record::TransactionRecord;
 
 /// Compares the state that a transaction coordinator loads with the uncompacted log.
@@ -28,7 +28,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         return Ok(());
     };
     let log = ledger.replica(observed.broker, *partition).map(|replica| replica.log.between(Offset::ZERO, *end));
-    let mut written = BTreeMap::new();
+    let mut written = SortedMap::new();
     for batch in log.into_iter().flatten() {
         let Some(records) = ledger.transactions.written(*partition, batch) else { return Ok(()) };
         written.extend(records.iter().map(|record| (&record.id, record.metadata.as_ref())));

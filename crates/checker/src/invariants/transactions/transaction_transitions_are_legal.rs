@@ -7,8 +7,8 @@
 
 use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{TransactionTransition, is_in_progress};
+use collections::SortedMap;
 use protocol::ids::TopicPartition;
-use std::collections::BTreeMap;
 use transactions::{
     metadata::{TransactionMetadata, TransactionState},
     record::TransactionalId,
@@ -26,7 +26,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct TransactionTransitionsAreLegal {
     /// The partition that received each id's first record.
-    partitions: BTreeMap<TransactionalId, TopicPartition>,
+    partitions: SortedMap<TransactionalId, TopicPartition>,
 }
 
 impl Check for TransactionTransitionsAreLegal {
@@ -105,7 +105,8 @@ mod tests {
     fn check_fails_when_transaction_in_progress_expires_or_loses_partition() {
         assert_eq!(after(&[Empty]).stored_as("payments", None).verdict, Ok(()));
         assert!(after(&[Empty, Ongoing]).stored_as("payments", None).verdict.is_err());
-        let without = TransactionMetadata { partitions: BTreeMap::new(), ..transaction(PrepareCommit, producer(1, 0)) };
+        let without =
+            TransactionMetadata { partitions: SortedMap::new(), ..transaction(PrepareCommit, producer(1, 0)) };
         assert!(after(&[Empty, Ongoing]).stored_as("payments", Some(without)).verdict.is_err());
     }
 }

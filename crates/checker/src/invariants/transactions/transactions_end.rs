@@ -5,7 +5,7 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
 use crate::ledger::{Exemption, is_in_progress};
-use std::collections::BTreeMap;
+use collections::SortedMap;
 use transactions::record::TransactionalId;
 
 /// The time for the cluster to recover, and for the markers to be written, in nanoseconds.
@@ -21,7 +21,7 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct TransactionsEnd {
     /// The start and the timeout of each transaction in progress, in nanoseconds.
-    in_progress: BTreeMap<TransactionalId, (u64, u64)>,
+    in_progress: SortedMap<TransactionalId, (u64, u64)>,
     /// The time since which no fault has occurred, once the faults are healed.
     healthy_since: Option<u64>,
 }

@@ -5,12 +5,12 @@
 
 use super::{BatchContents, GroupBatch};
 use crate::ledger::Ledger;
+use collections::SortedMap;
 use groups::record::{CommittedOffset, Record};
 use protocol::{
     ids::{BrokerId, Offset, ProducerId, TopicPartition},
     transaction::TransactionResult,
 };
-use std::collections::BTreeMap;
 
 /// A group's offset for one partition, according to a log.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ fn has_same_key(one: &Record, other: &Record) -> bool {
 fn latest_first<'a>(
     batches: impl DoubleEndedIterator<Item = Option<&'a BatchContents>>,
 ) -> impl Iterator<Item = Option<(&'a Record, Option<ProducerId>, bool)>> {
-    let mut next_markers = BTreeMap::new();
+    let mut next_markers = SortedMap::new();
     batches.rev().flat_map(move |contents| {
         let (records, producer, is_open): (&[Record], _, _) = match contents {
             Some(BatchContents::Plain(records)) => (records, None, false),

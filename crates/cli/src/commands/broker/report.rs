@@ -9,8 +9,8 @@ use administration::{
     text::{brokers_named, format_bytes},
 };
 use client::BrokerId;
+use collections::{SortedMap, SortedSet};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
 
 const BROKER_HEADINGS: [&str; 7] =
     ["BROKER", "RACK", "STATE", "REPLICAS", "REPLICAS-AFTER", "LEADERS", "LEADERS-AFTER"];
@@ -63,7 +63,7 @@ impl PlacementReport<'_> {
     pub fn warn(&self) {
         let survey = self.survey;
         let racks = |replicas: &[BrokerId]| {
-            replicas.iter().filter_map(|id| Some(&survey.brokers.get(id)?.rack)).collect::<BTreeSet<_>>().len()
+            replicas.iter().filter_map(|id| Some(&survey.brokers.get(id)?.rack)).collect::<SortedSet<_>>().len()
         };
         let states = || self.moves.iter().filter_map(|change| Some((change, &survey.partitions.get(&change.tp)?.1)));
         let lagging = states().filter(|(change, now)| {
@@ -106,7 +106,7 @@ impl PlacementReport<'_> {
     }
 
     fn broker_rows(&self) -> Vec<Vec<Value>> {
-        let mut counts: BTreeMap<BrokerId, [usize; 4]> = self.survey.brokers.keys().map(|id| (*id, [0; 4])).collect();
+        let mut counts: SortedMap<BrokerId, [usize; 4]> = self.survey.brokers.keys().map(|id| (*id, [0; 4])).collect();
         for (column, assignment) in [&self.survey.assignment, self.after].into_iter().enumerate() {
             for (position, id) in assignment.values().flat_map(|replicas| replicas.iter().enumerate()) {
                 let counts = counts.entry(*id).or_default();

@@ -9,11 +9,9 @@ use crate::{
     output::{CliError, OutputFormat, print_json},
     properties,
 };
+use collections::SortedMap;
 use scenario::ClusterSpec;
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 use supervisor::{ClusterPlan, DirectoryLock, LocalCluster, PortChoice, SecurityFlags, detached};
 
 const NODES_DEFAULT: i32 = 3;
@@ -89,8 +87,8 @@ impl ShapeArgs {
         Ok(ClusterPlan { spec, ports, security: self.security.flags(), has_proxy, kafka: None })
     }
 
-    fn properties(&self) -> Result<BTreeMap<String, String>, CliError> {
-        let mut all = BTreeMap::new();
+    fn properties(&self) -> Result<SortedMap<String, String>, CliError> {
+        let mut all = SortedMap::new();
         if let Some(path) = &self.config {
             // As on a server, a key that gregor does not know is only a warning in the log.
             let (managed, others): (Vec<_>, Vec<_>) =

@@ -11,11 +11,9 @@ use client::{
     PartitionName,
     admin::{GroupDescription, GroupState},
 };
+use collections::{SortedMap, SortedSet};
 use serde_json::{Value, json};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// Show the committed offset, lag and assigned consumer of each partition
 ///
@@ -45,7 +43,7 @@ pub struct DescribeGroupsArgs {
     state: bool,
 }
 
-type GroupDescriptions = BTreeMap<String, GroupDescription>;
+type GroupDescriptions = SortedMap<String, GroupDescription>;
 
 impl DescribeGroupsArgs {
     /// Returns the part of the cluster that the command needs.
@@ -80,7 +78,7 @@ async fn print_lags(
     described: &GroupDescriptions,
     format: OutputFormat,
 ) -> Result<(), CliError> {
-    let (mut rows, mut lagging) = (Vec::new(), BTreeSet::new());
+    let (mut rows, mut lagging) = (Vec::new(), SortedSet::new());
     for (group, mut lags) in groups.lags(described).await? {
         lags.sort_by(|one, other| one.partition.cmp(&other.partition));
         let ages = groups.unread_ages(&lags).await;
@@ -135,7 +133,7 @@ fn seconds(age: Duration) -> Value {
 }
 
 fn print_members(described: &GroupDescriptions, format: OutputFormat) -> Result<(), CliError> {
-    let assignment = |partitions: &BTreeSet<PartitionName>| json!(by_topic(partitions));
+    let assignment = |partitions: &SortedSet<PartitionName>| json!(by_topic(partitions));
     let mut rows: Vec<Vec<Value>> = Vec::new();
     for (group, description) in described {
         rows.extend(description.members.iter().map(|member| {

@@ -11,6 +11,7 @@ use client::{
     cluster::Cluster,
     consumer::{Assignor, ClassicProtocol, GroupProtocol},
 };
+use collections::SortedMap;
 use history::{
     clients::{
         CommittedReader, PendingOperations, TransactionOptions, TransactionalProducer, partitions_of, pipeline,
@@ -27,7 +28,7 @@ use runtime::{
     time,
 };
 use serde::Serialize;
-use std::{any::Any, collections::BTreeMap, process::ExitCode, sync::Arc, time::Duration};
+use std::{any::Any, process::ExitCode, sync::Arc, time::Duration};
 
 /// The number of pipeline members, and of consumers that follow both topics.
 const MEMBERS: u32 = 2;
@@ -71,7 +72,7 @@ struct TransactionReport {
     stats: TransactionStats,
     unknown: u64,
     /// The number of anomalies of each kind.
-    anomalies: BTreeMap<&'static str, usize>,
+    anomalies: SortedMap<&'static str, usize>,
     /// The first anomalies of each kind.
     contradictions: Vec<Contradiction>,
     /// Why the final read did not reach the end of every partition, or else which clients did not finish.

@@ -10,11 +10,11 @@ use client::{
     PartitionName,
     admin::{ClusterDescription, GroupDescription, GroupState, MemberDescription},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use collections::{SortedMap, SortedSet};
 
 pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
     let names = selected_groups(groups, options).await?;
-    let mut described = BTreeMap::new();
+    let mut described = SortedMap::new();
     for (group, result) in groups.admin.describe_groups(&names).await {
         described.insert(group, result.map_err(|error| client_error(&error))?);
     }
@@ -104,7 +104,7 @@ fn offsets(group: &str, rows: &[PartitionLag], is_verbose: bool) -> String {
 }
 
 /// Formats an assignment as `orders:0,1;payments:2`, or as a dash if it is empty.
-fn assignment(partitions: &BTreeSet<PartitionName>) -> String {
+fn assignment(partitions: &SortedSet<PartitionName>) -> String {
     let topic = |(topic, indexes): (&str, Vec<i32>)| format!("{topic}:{}", comma_list(&indexes));
     let topics: Vec<String> = by_topic(partitions).into_iter().map(topic).collect();
     if topics.is_empty() { MISSING.to_owned() } else { topics.join(";") }

@@ -88,9 +88,9 @@ struct Run {
     /// Every member id issued so far.
     known: Vec<MemberId>,
     /// The requests sent so far, each with whether it was a JoinGroup.
-    requests: BTreeMap<Ticket, bool>,
+    requests: SortedMap<Ticket, bool>,
     /// For each member that renewed its session, the earliest time at which the session may expire.
-    alive_until: BTreeMap<MemberId, u64>,
+    alive_until: SortedMap<MemberId, u64>,
     generation: Generation,
 }
 
@@ -100,8 +100,8 @@ impl Run {
         Self {
             fixture,
             known: Vec::new(),
-            requests: BTreeMap::new(),
-            alive_until: BTreeMap::new(),
+            requests: SortedMap::new(),
+            alive_until: SortedMap::new(),
             generation: Generation(0),
         }
     }

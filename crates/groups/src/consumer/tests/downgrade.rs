@@ -4,7 +4,7 @@ use super::harness::{ConsumerFixture, join, request};
 use crate::embedded;
 use crate::ids::MemberId;
 use crate::record::{ClassicMemberMetadata, Record};
-use std::collections::BTreeSet;
+use collections::SortedSet;
 
 /// Creates a group in which `a` keeps partition 0 and is revoking partition 1 for `b`.
 fn revoking() -> ConsumerFixture {
@@ -15,7 +15,7 @@ fn revoking() -> ConsumerFixture {
     fixture
 }
 
-fn ids(members: &[&str]) -> BTreeSet<MemberId> {
+fn ids(members: &[&str]) -> SortedSet<MemberId> {
     members.iter().copied().map(MemberId::from).collect()
 }
 

@@ -8,16 +8,16 @@ use crate::consumer::{
 };
 use crate::ids::{GroupId, InstanceId, MemberEpoch, MemberId, TopicName};
 use crate::record::{MemberState, Record, TopicPartitions};
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MetadataOffset, MonotonicMillis, PartitionIndex, TopicId, WallMillis};
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use uuid::Uuid;
 
 /// The topic metadata of a small test cluster.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TestCluster {
-    pub topics: BTreeMap<TopicName, TopicSpec>,
+    pub topics: SortedMap<TopicName, TopicSpec>,
     pub version: i64,
     pub last_created_at: i64,
     next_id: u128,
@@ -54,7 +54,7 @@ impl Topics for TestCluster {
     }
 
     /// Supports only `prefix*`, and treats a bracket as a syntax error.
-    fn matching(&self, regex: &str) -> Result<BTreeSet<TopicName>, InvalidRegex> {
+    fn matching(&self, regex: &str) -> Result<SortedSet<TopicName>, InvalidRegex> {
         if regex.contains('[') {
             return Err(InvalidRegex { reason: "missing ]".to_owned() });
         }
@@ -72,7 +72,7 @@ impl Topics for TestCluster {
 }
 
 /// Returns a member's assigned partitions and those pending revocation.
-pub(super) fn owned_by(state: &ReplicatedGroupState, member: &MemberId) -> BTreeSet<(TopicId, PartitionIndex)> {
+pub(super) fn owned_by(state: &ReplicatedGroupState, member: &MemberId) -> SortedSet<(TopicId, PartitionIndex)> {
     let current = state.currents().get(member);
     let topics = current.into_iter().flat_map(|current| current.assigned.iter().chain(&current.pending_revocation));
     topics.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition))).collect()
@@ -256,12 +256,12 @@ impl ConsumerFixture {
         self.check_invariants(&before, &removed.collect());
     }
 
-    fn check_invariants(&self, before: &ReplicatedGroupState, removed: &BTreeSet<MemberId>) {
+    fn check_invariants(&self, before: &ReplicatedGroupState, removed: &SortedSet<MemberId>) {
         let state = self.state();
         for member in state.targets().keys() {
             assert!(state.members().contains_key(member), "{member} has a target assignment but is not a member");
         }
-        let mut owners = BTreeMap::new();
+        let mut owners = SortedMap::new();
         for member in state.currents().keys() {
             assert!(state.members().contains_key(member), "{member} has a current assignment but is not a member");
             for partition in owned_by(state, member) {
@@ -306,7 +306,7 @@ impl ConsumerFixture {
     /// Changes a topic and notifies the group. Returns whether the group is affected.
     pub fn change_topic(&mut self, topic: &str, partitions: usize) -> bool {
         self.cluster.set(topic, partitions);
-        self.group.on_metadata_change(&BTreeSet::from([TopicName::from(topic)]))
+        self.group.on_metadata_change(&SortedSet::from([TopicName::from(topic)]))
     }
 
     /// Simulates a coordinator failover: reloads the group from its log.

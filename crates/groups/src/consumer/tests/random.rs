@@ -10,9 +10,9 @@ use super::reload::key;
 use crate::consumer::{ConsumerGroupState, HeartbeatRequest, Topics};
 use crate::ids::{MemberEpoch, MemberId, TopicName};
 use crate::record::{Record, TopicPartitions};
+use collections::{SortedMap, SortedSet};
 use proptest::prelude::*;
 use protocol::error_code::ErrorCode;
-use std::collections::{BTreeMap, BTreeSet};
 
 const TOPICS: [&str; 4] = ["a1", "a2", "b1", "b2"];
 
@@ -186,7 +186,7 @@ impl Run {
     /// Reloads the group from a partly compacted log, in which some overwritten records are missing.
     fn reload(&mut self, kept: u64) {
         let log = &self.fixture.log;
-        let last: BTreeMap<String, usize> = log.iter().map(key).zip(0..).collect();
+        let last: SortedMap<String, usize> = log.iter().map(key).zip(0..).collect();
         let is_last = |i: usize| last[&key(&log[i])] == i;
         let kept: Vec<Record> =
             (0..log.len()).filter(|i| is_last(*i) || kept >> (i % 64) & 1 == 1).map(|i| log[i].clone()).collect();
@@ -264,8 +264,8 @@ impl Run {
 
     fn check_converged(&self) {
         let state = self.fixture.state();
-        let members: BTreeSet<_> = self.clients.iter().flatten().map(|client| client.member.clone()).collect();
-        assert_eq!(state.members().keys().cloned().collect::<BTreeSet<_>>(), members);
+        let members: SortedSet<_> = self.clients.iter().flatten().map(|client| client.member.clone()).collect();
+        assert_eq!(state.members().keys().cloned().collect::<SortedSet<_>>(), members);
         if members.is_empty() {
             assert!(matches!(self.fixture.group.group_state(), ConsumerGroupState::Empty | ConsumerGroupState::Dead));
             return;
@@ -283,15 +283,15 @@ impl Run {
             assert_eq!((client.epoch, &client.owned), (current.member_epoch.0, &current.assigned));
             assert_eq!(current.member_epoch.0, state.group_epoch().0);
         }
-        let named: BTreeSet<TopicName> =
+        let named: SortedSet<TopicName> =
             self.clients.iter().flatten().flat_map(|client| self.subscription_of(client)).collect();
-        let read: BTreeSet<TopicName> = state.subscribed_topics().cloned().collect();
+        let read: SortedSet<TopicName> = state.subscribed_topics().cloned().collect();
         assert!(named.is_subset(&read), "clients subscribe to {named:?}, but the group to {read:?}");
     }
 
     /// Returns the topics that a client subscribes to by name, and the existing topics that match its regular
     /// expression.
-    fn subscription_of(&self, client: &Client) -> BTreeSet<TopicName> {
+    fn subscription_of(&self, client: &Client) -> SortedSet<TopicName> {
         let named = (0..4).filter(|i| client.subscription.topics & (1 << i) != 0).map(|i| TopicName::from(TOPICS[i]));
         let matching = client.subscription.regex.as_ref().map(|regex| self.fixture.cluster.matching(regex));
         named.chain(matching.into_iter().flatten().flatten()).collect()

@@ -3,8 +3,8 @@
 use super::harness::{ConsumerFixture, join, request};
 use crate::consumer::HeartbeatRequest;
 use crate::ids::TopicName;
+use collections::SortedSet;
 use protocol::error_code::ErrorCode;
-use std::collections::BTreeSet;
 
 fn subscribe(member: &str, member_epoch: i32, topics: &[&str]) -> HeartbeatRequest {
     let topics = topics.iter().map(|topic| TopicName::from(*topic)).collect();
@@ -179,7 +179,7 @@ fn regex_is_removed_when_last_subscriber_leaves() {
     assert_eq!(fixture.send_owned("n", 2, &[]), "n @3 [aa-0 aa-1]");
     fixture.send_ok(&request("n", -1));
     assert_eq!(fixture.state().regexes().len(), 0);
-    assert_eq!(fixture.state().subscribed_topics().collect::<BTreeSet<_>>(), BTreeSet::new());
+    assert_eq!(fixture.state().subscribed_topics().collect::<SortedSet<_>>(), SortedSet::new());
 }
 
 #[test]

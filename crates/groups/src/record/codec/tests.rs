@@ -1,8 +1,8 @@
 use super::*;
 use crate::ids::TopicName;
+use collections::SortedSet;
 use proptest::prelude::*;
 use protocol::ids::TopicId;
-use std::collections::BTreeSet;
 use uuid::Uuid;
 
 fn hex(bytes: &[u8]) -> String {
@@ -170,7 +170,7 @@ fn member_value_has_classic_metadata_only_in_non_null_tag_zero() {
 
 #[test]
 fn assignment_values_have_kafka_layout() {
-    let partitions = || [(TopicId(Uuid::from_u128(9)), BTreeSet::from([PartitionIndex(2)]))].into();
+    let partitions = || [(TopicId(Uuid::from_u128(9)), SortedSet::from([PartitionIndex(2)]))].into();
     let assigned = "02 00000000000000000000000000000009 02 00000002 00";
     assert_layout("0000 00000003 00", &Record::TargetEpoch { group: "g".into(), value: Some(GroupEpoch(3)) });
     let target = Record::TargetAssignment { group: "g".into(), member: "m".into(), value: Some(partitions()) };
@@ -237,8 +237,8 @@ fn names() -> impl Strategy<Value = String> {
 
 fn partitions() -> impl Strategy<Value = super::super::TopicPartitions> {
     let topic = any::<u128>().prop_map(|bits| TopicId(Uuid::from_u128(bits)));
-    let indices = proptest::collection::btree_set((0..9).prop_map(PartitionIndex), 0..4);
-    proptest::collection::btree_map(topic, indices, 0..4)
+    let indices = proptest::collection::vec((0..9).prop_map(PartitionIndex), 0..4).prop_map(SortedSet::from_iter);
+    proptest::collection::vec((topic, indices), 0..4).prop_map(FromIterator::from_iter)
 }
 
 fn bytes() -> impl Strategy<Value = Bytes> {
@@ -304,7 +304,7 @@ fn record() -> impl Strategy<Value = Record> {
             }
         });
     let regex = proptest::collection::btree_set(names(), 0..4).prop_map(|topics| RegularExpressionValue {
-        topics: topics.iter().map(|topic| TopicName::from(topic.as_str())).collect::<BTreeSet<_>>(),
+        topics: topics.iter().map(|topic| TopicName::from(topic.as_str())).collect::<SortedSet<_>>(),
         version: 3,
         resolved_at: WallMillis(9),
     });

@@ -48,8 +48,8 @@ fn remove_deleted_topics_removes_offset_only_when_its_topic_id_is_gone() {
     let mut shard = shard();
     committed(&mut shard, "g", 0);
     // The offset was committed after the topic was recreated.
-    assert_eq!(shard.remove_deleted_topics(&BTreeSet::from(["orders".into()]), &Orders), []);
-    assert_eq!(shard.remove_deleted_topics(&BTreeSet::new(), &Recreated), [orders_tombstone()]);
+    assert_eq!(shard.remove_deleted_topics(&SortedSet::from(["orders".into()]), &Orders), []);
+    assert_eq!(shard.remove_deleted_topics(&SortedSet::new(), &Recreated), [orders_tombstone()]);
     assert_eq!(shard.offsets_of("g"), None);
 }
 
@@ -62,7 +62,7 @@ fn offset_with_own_retention_time_is_removed_when_topic_was_recreated_before_loa
     let mut next = shard();
     next.load(decoded);
     next.loaded(clock(0));
-    assert_eq!(next.remove_deleted_topics(&BTreeSet::new(), &Recreated), [orders_tombstone()]);
+    assert_eq!(next.remove_deleted_topics(&SortedSet::new(), &Recreated), [orders_tombstone()]);
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn deleted_pending_offset_does_not_return_at_commit_marker() {
     let deletions: [fn(&mut GroupShard) -> Vec<Record>; 3] = [
         |shard| shard.delete("g").1.records,
         |shard| shard.delete_offsets(&"g".into(), &[0, 1].map(|at| ("orders".into(), PartitionIndex(at)))).1.records,
-        |shard| shard.remove_deleted_topics(&BTreeSet::new(), &Recreated),
+        |shard| shard.remove_deleted_topics(&SortedSet::new(), &Recreated),
     ];
     for delete in deletions {
         let mut shard = shard();
@@ -132,7 +132,7 @@ fn transactional_commit_to_recreated_topic_waits_for_deletion_of_earlier_offset(
     };
     assert_eq!(commits(&mut shard, producer()), Ok(vec![ErrorCode::UnknownTopicOrPartition]));
     assert_eq!(commits(&mut shard, non_member()), Ok(vec![ErrorCode::None]));
-    shard.remove_deleted_topics(&BTreeSet::new(), &Recreated);
+    shard.remove_deleted_topics(&SortedSet::new(), &Recreated);
     assert_eq!(commits(&mut shard, producer()), Ok(vec![ErrorCode::None]));
 }
 
@@ -196,7 +196,7 @@ fn compact(log: &[Entry], end: usize) -> Vec<Entry> {
         Entry::Data(_, record) if outcome(log, index) == Some(Commit) => Some(record.encode().0),
         _ => None,
     };
-    let (mut kept, mut has_records) = (Vec::new(), BTreeSet::new());
+    let (mut kept, mut has_records) = (Vec::new(), SortedSet::new());
     for (index, entry) in log[..end].iter().enumerate() {
         let is_kept = match entry {
             Entry::Data(producer, record) => {

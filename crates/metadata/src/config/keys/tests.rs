@@ -1,7 +1,7 @@
 //! Tests of the config key definitions.
 
 use super::*;
-use std::collections::BTreeSet;
+use collections::SortedSet;
 use strsim::osa_distance;
 
 #[test]
@@ -26,7 +26,7 @@ fn no_key_accepts_class_that_gregor_does_not_have() {
 #[test]
 fn key_names_are_unique_within_scope() {
     for scope in [ConfigScope::Broker, ConfigScope::Topic, ConfigScope::Group] {
-        let names: BTreeSet<&str> = all(scope).map(|key| key.name).collect();
+        let names: SortedSet<&str> = all(scope).map(|key| key.name).collect();
         assert_eq!(names.len(), all(scope).count(), "{scope}");
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::image::tests::Fixture;
 use crate::record::{ConfigResource, Record};
 
-fn configs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+fn configs(pairs: &[(&str, &str)]) -> SortedMap<String, String> {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 

@@ -21,7 +21,7 @@ impl Inode {
             Self::File(contents) => Self::File(Arc::new(Mutex::new(lock(contents).copy()))),
             Self::Directory(directory) => {
                 let names = &lock(directory).names;
-                let names: std::collections::BTreeMap<String, Self> =
+                let names: collections::SortedMap<String, Self> =
                     names.iter().map(|(name, node)| (name.clone(), node.copy())).collect();
                 let copy = Directory { durable: names.clone(), names, ..Directory::default() };
                 Self::Directory(Arc::new(Mutex::new(copy)))

@@ -44,7 +44,7 @@ fn power_loss_keeps_synced_bytes_and_random_part_of_unsynced() {
 
 #[test]
 fn power_loss_keeps_prefix_of_directory_changes() {
-    let mut counts = std::collections::BTreeSet::new();
+    let mut counts = collections::SortedSet::new();
     for seed in 0..50 {
         let (send, receive) = std::sync::mpsc::channel();
         on_disk(seed, move |disk, device| async move {

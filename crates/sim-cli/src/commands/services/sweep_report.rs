@@ -6,6 +6,7 @@ use crate::commands::{
     results::{self, counted},
 };
 use cli::output::CliError;
+use collections::SortedMap;
 use service::{
     jobs::is_unusable,
     search::Stage,
@@ -17,7 +18,7 @@ use sim::{
     run::FailureKind,
     scenario::Scenario,
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 /// The exit code of a process that SIGINT has ended.
 const EXIT_INTERRUPTED: u8 = 130;
@@ -74,7 +75,7 @@ pub fn heading() -> String {
 /// Says what the run without faults has shown, which every other run is compared with.
 pub fn describe_baseline(scenario: &Scenario, summary: &ServiceSummary, took: Duration) -> String {
     let inputs = scenario.input_count();
-    let of_topic = |(topic, counts): (&String, &BTreeMap<String, u32>)| {
+    let of_topic = |(topic, counts): (&String, &SortedMap<String, u32>)| {
         let (outputs, place) = (counted(counts.values().sum::<u32>() as usize, "output"), place(topic));
         match inputs.checked_sub(counts.len()) {
             _ if counts.keys().any(|id| service::is_made_up(id)) => {

@@ -2,9 +2,10 @@
 
 use super::*;
 use crate::{search::swarm, world::nodes};
+use collections::SortedSet;
 use metadata::config::keys::KeyTreatment;
 use scenario::ClientOptions;
-use std::{collections::BTreeSet, sync::LazyLock};
+use std::sync::LazyLock;
 
 /// Reasons, each with its keys. A name that ends in a dot stands for all keys that start with it.
 type Reasons = &'static [(&'static str, &'static [&'static str])];
@@ -130,7 +131,7 @@ fn keys_of(scenario: &Scenario, scope: ConfigScope) -> Vec<String> {
 }
 
 /// Returns what is wrong with the list of the keys that are not used.
-fn mistakes(all: &[&str], used: &BTreeSet<String>, unused: Reasons) -> Vec<String> {
+fn mistakes(all: &[&str], used: &SortedSet<String>, unused: Reasons) -> Vec<String> {
     let listed = || unused.iter().flat_map(|(_, names)| *names);
     let covers = |entry: &str, name: &str| entry == name || entry.ends_with('.') && name.starts_with(entry);
     let of_keys =

@@ -5,6 +5,7 @@ use crate::{
     event::{Entry, Exchange},
     ledger::{AFTERMATH_MAX, AnswerSource, Exemption, GroupSessions, Ledger, NEVER, SECOND, is_in_progress},
 };
+use collections::SortedMap;
 use groups::record::CurrentAssignmentValue;
 use metadata::image::Image;
 use protocol::{
@@ -12,7 +13,6 @@ use protocol::{
     ids::{BrokerId, MetadataOffset, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition},
     transaction::ProducerIdAndEpoch,
 };
-use std::collections::BTreeMap;
 use transactions::metadata::TransactionState;
 
 /// The APIs that a partition's leader serves.
@@ -34,7 +34,7 @@ pub(super) struct ErrorResponse<'a> {
     ledger: &'a Ledger,
     exchange: &'a Exchange,
     entry: Entry<'a>,
-    acknowledged: &'a BTreeMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+    acknowledged: &'a SortedMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
     /// The earliest time at which a cause counts. A change takes a moment to reach all parts of a broker.
     from: u64,
 }
@@ -44,7 +44,7 @@ impl<'a> ErrorResponse<'a> {
         ledger: &'a Ledger,
         exchange: &'a Exchange,
         entry: Entry<'a>,
-        acknowledged: &'a BTreeMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
+        acknowledged: &'a SortedMap<(TopicPartition, ProducerIdAndEpoch), (Sequence, u64)>,
     ) -> Self {
         Self { ledger, exchange, entry, acknowledged, from: exchange.sent_at.saturating_sub(SECOND) }
     }

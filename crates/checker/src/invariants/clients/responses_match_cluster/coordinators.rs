@@ -5,16 +5,16 @@ use crate::{
     event::{Entry, Exchange},
     ledger::{AnswerSource, Ledger, MemberSession, SECOND, assignment_in},
 };
+use collections::SortedMap;
 use protocol::{
     api,
     ids::{TopicId, TopicPartition},
 };
-use std::collections::BTreeMap;
 
 /// The topic for which each offset can at most have been committed: the one that had the name when the commit was
 /// last acknowledged. The key is the group, the topic's name and the commit's metadata, if it has any.
 #[derive(Default)]
-pub(super) struct AcknowledgedCommits(BTreeMap<[String; 3], TopicId>);
+pub(super) struct AcknowledgedCommits(SortedMap<[String; 3], TopicId>);
 
 impl AcknowledgedCommits {
     /// Records a partition of an OffsetCommit response, or checks that one of an OffsetFetch response does not have an

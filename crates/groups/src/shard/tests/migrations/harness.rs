@@ -15,8 +15,8 @@ use crate::{
     },
 };
 use bytes::{BufMut, Bytes, BytesMut};
+use collections::{SortedMap, SortedSet};
 use protocol::{error_code::ErrorCode, ids::PartitionIndex};
-use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 pub(super) const SESSION: u64 = 10_000;
@@ -24,7 +24,7 @@ pub(super) const REBALANCE: u64 = 20_000;
 
 /// Returns these partitions of the topic `orders`.
 pub(super) fn orders(indexes: &[i32]) -> TopicPartitions {
-    let set: BTreeSet<PartitionIndex> = indexes.iter().map(|index| PartitionIndex(*index)).collect();
+    let set: SortedSet<PartitionIndex> = indexes.iter().map(|index| PartitionIndex(*index)).collect();
     if set.is_empty() { TopicPartitions::new() } else { TopicPartitions::from([(ORDERS, set)]) }
 }
 
@@ -92,7 +92,7 @@ pub(super) struct MigrationFixture {
     pub now: u64,
     /// The number of upcoming appends that fail.
     pub failing_appends: u32,
-    responses: BTreeMap<Ticket, DelayedResponse>,
+    responses: SortedMap<Ticket, DelayedResponse>,
     tickets: u64,
 }
 
@@ -114,7 +114,7 @@ impl MigrationFixture {
             replayed,
             now: 0,
             failing_appends: 0,
-            responses: BTreeMap::new(),
+            responses: SortedMap::new(),
             tickets: 0,
         }
     }
