@@ -55,6 +55,7 @@ pub use retry::Backoff;
 
 // The types of other crates that this API uses, so that an application needs no second dependency.
 pub use bytes::Bytes;
+pub use collections::{SortedMap, SortedSet};
 /// The connection to one broker, and the events that it emits.
 pub use connection;
 /// Kafka's wire protocol: the remaining ids, ACLs, quotas, and the requests that a [`Connection`] sends.

@@ -3,7 +3,7 @@
 use super::{
     Raft,
     admission::{self, AdmissionDecision, Participation, RaftProgress, VoterSet, VoterStatus},
-    types::Vote,
+    types::{RaftNodes, Vote},
     voter::VoterStage,
 };
 use crate::event::ControllerEvent;
@@ -208,7 +208,7 @@ impl Raft {
         if self.raft.is_initialized().await? {
             return Ok(());
         }
-        let nodes: SortedMap<_, _> = first.to_membership().nodes().map(|(id, node)| (*id, node.clone())).collect();
+        let nodes: RaftNodes = first.to_membership().nodes().map(|(id, node)| (*id, node.clone())).collect();
         match self.raft.initialize(nodes).await {
             // `NotAllowed` means that another controller initialized the quorum first.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),

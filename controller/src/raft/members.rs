@@ -9,7 +9,7 @@
 
 use super::{
     admission::VoterSet,
-    types::{LogId, Membership, RaftNode, StoredMembership},
+    types::{LogId, Membership, RaftNode, RaftNodes, StoredMembership},
 };
 use collections::{SortedMap, SortedSet};
 use protocol::{
@@ -155,8 +155,9 @@ impl Members {
                 .directory_id
                 .map(|directory_id| MemberEndpoint { directory_id, address: member.address.clone() }),
         };
-        let nodes: SortedMap<_, _> = self.nodes.iter().map(|(id, member)| (*id, node(member))).collect();
-        Membership::new(vec![self.voters().0], nodes).expect("there is a voter, and each voter is a node")
+        let nodes: RaftNodes = self.nodes.iter().map(|(id, member)| (*id, node(member))).collect();
+        Membership::new(vec![self.voters().0.into_iter().collect()], nodes)
+            .expect("there is a voter, and each voter is a node")
     }
 
     /// Returns whether the members come from the log of a dynamic quorum.

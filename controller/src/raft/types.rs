@@ -54,10 +54,14 @@ pub fn is_dynamic(membership: &Membership) -> bool {
     membership.nodes().any(|(_, node)| node.endpoint.is_some())
 }
 
+/// The nodes of a membership, as openraft takes them.
+#[allow(clippy::disallowed_types, reason = "openraft's interface")]
+pub type RaftNodes = std::collections::BTreeMap<BrokerId, RaftNode>;
+
 /// Replaces the voter set of a static quorum's membership.
 pub fn replace_voters(membership: &mut Membership, voters: &VoterSet) {
     if !is_dynamic(membership) && !voters.0.is_empty() {
-        *membership = Membership::new_with_defaults(vec![voters.0.clone()], []);
+        *membership = Membership::new_with_defaults(vec![voters.0.iter().copied().collect()], []);
     }
 }
 
@@ -109,7 +113,6 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use collections::SortedMap;
     use openraft::{
         EntryPayload,
         raft::{
@@ -128,7 +131,7 @@ mod tests {
     #[test]
     fn raft_messages_round_trip_through_postcard() {
         let vote = Vote::new(3, BrokerId(2));
-        let members = SortedMap::from([1, 2, 3].map(|id| (BrokerId(id), RaftNode::default())));
+        let members = RaftNodes::from([1, 2, 3].map(|id| (BrokerId(id), RaftNode::default())));
         let voters = members.keys().copied().collect();
         let membership = openraft::Membership::new(vec![voters], members).unwrap();
         let batch = MetadataBatch {

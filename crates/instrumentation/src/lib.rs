@@ -19,6 +19,10 @@ pub use ::macros::mutate;
 pub use digest::{Digest, fold, name_hash};
 pub use event::{Event, emit, is_observed, set_process_sink};
 
+/// Whether to make the assertions that are too costly for a production server. The development build and the simulator
+/// make them.
+pub const COSTLY_CHECKS: bool = cfg!(feature = "simulation");
+
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub use linkme as __linkme;

@@ -106,6 +106,7 @@ pub struct ClusterSpec {
     pub properties: PropertyMap,
     /// Properties of single nodes, by node id, as during a rolling configuration change.
     #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    #[schemars(with = "crate::schema::Table<PropertyMap>")]
     pub node_properties: SortedMap<String, PropertyMap>,
 }
 

@@ -5,6 +5,10 @@ use schemars::{Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
 use serde_json::Value;
 use std::fmt::Write;
 
+/// Gives a map with string keys its schema.
+#[allow(clippy::disallowed_types, reason = "schemars knows only the standard library's maps")]
+pub(crate) type Table<V> = std::collections::BTreeMap<String, V>;
+
 /// The tables of a file, each with its type in the schema.
 const TABLES: [(&str, &str); 7] = [
     ("[cluster]", "ClusterSpec"),

@@ -27,7 +27,7 @@ pub enum OutputCounts {
     /// The same number for every input.
     Each(u32),
     /// The number for each id. An input that is not listed has none.
-    ById(SortedMap<String, u32>),
+    ById(#[schemars(with = "crate::schema::Table<u32>")] SortedMap<String, u32>),
 }
 
 impl TimelineStep {

@@ -141,6 +141,7 @@ pub struct Workload {
     /// How many outputs each input has, by topic or for `"(effects)"`: `{ invoices = 1 }`, or a table with a number for
     /// each id. By default a run without faults measures this first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<crate::schema::Table<OutputCounts>>")]
     pub expected: Option<SortedMap<String, OutputCounts>>,
 }
 

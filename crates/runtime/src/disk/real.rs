@@ -108,10 +108,12 @@ impl RealDisk {
 
     /// Resolves a path against the disk's root.
     pub fn resolve(&self, path: &str) -> PathBuf {
-        debug_assert!(
-            !path.starts_with('/') && path.split('/').all(|name| name != ".." && name != "."),
-            "{path:?} is outside the disk's root"
-        );
+        if crate::COSTLY_CHECKS {
+            assert!(
+                !path.starts_with('/') && path.split('/').all(|name| name != ".." && name != "."),
+                "{path:?} is outside the disk's root"
+            );
+        }
         self.root.join(path)
     }
 

@@ -220,7 +220,7 @@ impl Simulation {
     pub(super) fn reschedule(&self, id: TaskId, at: u64) {
         let mut executor = self.executor.borrow_mut();
         let Some(task) = executor.task(id) else { return };
-        debug_assert!(task.scheduled, "only a task that was due is requeued");
+        assert!(task.scheduled, "only a task that was due is requeued");
         let key = task.key;
         executor.push(at + latency(prf(key, &[at])), key, ScheduledAction::Poll(id));
     }

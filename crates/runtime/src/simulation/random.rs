@@ -33,7 +33,7 @@ pub fn draw(purpose: &'static str, a: u64, b: u64) -> u64 {
 
 /// Maps a draw to a number from `low` to `high`, inclusive.
 pub fn between(draw: u64, low: u64, high: u64) -> u64 {
-    debug_assert!(low <= high, "{low} <= {high}");
+    assert!(low <= high, "{low} <= {high}");
     low + ((u128::from(draw) * (u128::from(high - low) + 1)) >> 64) as u64
 }
 

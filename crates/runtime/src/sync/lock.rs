@@ -19,6 +19,8 @@ const SPINS: u32 = 100;
 /// The interval at which [`Lock::lock_unless`] asks whether to give up.
 const GIVE_UP_INTERVAL: Duration = Duration::from_millis(10);
 
+const CHECKS_ORDER: bool = crate::COSTLY_CHECKS || cfg!(test);
+
 thread_local! {
     /// The rank and acquisition site of each lock that this thread holds.
     static HELD: RefCell<Vec<(LockRank, &'static Location<'static>)>> = const { RefCell::new(Vec::new()) };
@@ -73,11 +75,11 @@ impl<T> Lock<T> {
     /// Acquires the lock. If that takes milliseconds, another thread runs the other tasks of this one.
     ///
     /// # Panics
-    /// Panics if the lock is poisoned, because the value may be inconsistent. With debug assertions, also panics if
+    /// Panics if the lock is poisoned, because the value may be inconsistent. With the costly checks, also panics if
     /// this thread holds a lock of the same or a later rank.
     #[track_caller]
     pub fn lock(&self) -> LockGuard<'_, T> {
-        if cfg!(debug_assertions) {
+        if CHECKS_ORDER {
             check_order(self.rank, Location::caller());
         }
         let wait = || may_block(|| self.value.lock()).expect("the lock is not poisoned");
@@ -87,7 +89,7 @@ impl<T> Lock<T> {
     /// Like [`Self::lock`], but returns `None` once `gives_up`, which is called every 10 ms of the wait.
     #[track_caller]
     pub fn lock_unless(&self, gives_up: impl Fn() -> bool) -> Option<LockGuard<'_, T>> {
-        if cfg!(debug_assertions) {
+        if CHECKS_ORDER {
             check_order(self.rank, Location::caller());
         }
         let spin = |_| {
@@ -119,7 +121,7 @@ impl<T> Lock<T> {
 
     #[track_caller]
     fn guard<'a>(&'a self, value: MutexGuard<'a, T>) -> LockGuard<'a, T> {
-        if cfg!(debug_assertions) {
+        if CHECKS_ORDER {
             let taken_at = Location::caller();
             HELD.with_borrow_mut(|held| held.push((self.rank, taken_at)));
         }
@@ -174,7 +176,7 @@ impl<T> Drop for LockGuard<'_, T> {
         if let Some(hook) = self.before_release.filter(|_| !std::thread::panicking()) {
             hook(&mut self.value);
         }
-        if cfg!(debug_assertions) {
+        if CHECKS_ORDER {
             // The thread-local may already be destroyed at thread exit, when the lock order no longer matters.
             let _ = HELD.try_with(|held| {
                 let mut held = held.borrow_mut();

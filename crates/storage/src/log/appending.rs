@@ -50,11 +50,13 @@ impl Log {
         now: WallMillis,
     ) -> Result<LogAppendInfo, AppendError> {
         self.check_writable()?;
-        debug_assert_eq!(
-            headers.iter().map(BatchHeader::size).sum::<usize>(),
-            batches.len(),
-            "the headers match the batches"
-        );
+        if runtime::COSTLY_CHECKS {
+            assert_eq!(
+                headers.iter().map(BatchHeader::size).sum::<usize>(),
+                batches.len(),
+                "the headers match the batches"
+            );
+        }
         assert!(self.latest_epoch() <= Some(leader_epoch), "{:?} <= {leader_epoch}", self.latest_epoch());
         let with_markers = headers.iter().scan(0, |end, header| {
             *end += header.size();

@@ -19,7 +19,7 @@ impl Log {
         if let Some(&snapshot) = self.snapshots.last() {
             assert!(snapshot <= end, "{directory}: producer snapshot at {snapshot} is after the log end {end}");
         }
-        if cfg!(debug_assertions) {
+        if runtime::COSTLY_CHECKS {
             for pair in self.segments.windows(2) {
                 assert_eq!(pair[0].end_offset, pair[1].base_offset, "{directory}: segments are contiguous");
             }
@@ -76,7 +76,6 @@ mod tests {
     }
 
     #[test]
-    #[cfg(debug_assertions)]
     #[should_panic(expected = "segments are contiguous")]
     fn change_panics_when_segments_overlap() {
         change_after(|log| log.segments[0].end_offset = Offset(2));

@@ -3,7 +3,6 @@
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
-use crate::ledger::sorted_map::SortedMap;
 use collections::SortedMap;
 use protocol::ids::Offset;
 

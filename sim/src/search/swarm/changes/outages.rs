@@ -38,7 +38,7 @@ fn three_brokers(draws: &KeyedRng, scenario: &mut Scenario) -> [i32; 3] {
     let first = draws.draw("first-of-three", 0) as i32 & 1;
     let rotation = draws.between("turn-of-three", 0, 0, 2) as i32;
     let ids = [0, 1 + first, 2 - first].map(|id| (id + rotation) % 3 + 1);
-    debug_assert_eq!(ids.iter().sum::<i32>(), 6);
+    assert_eq!(ids.iter().sum::<i32>(), 6);
     ids
 }
 
