@@ -79,7 +79,7 @@ impl Session {
         })
     }
 
-    /// Returns [`did_you_mean`] for the name of a topic.
+    /// Returns `did_you_mean` for the name of a topic.
     pub async fn suggest_topic(&self, name: &str) -> String {
         let topics = self.admin.list_topics().await.unwrap_or_default().into_iter().map(|topic| topic.name);
         did_you_mean(name, topics.filter(|topic| topic != name))
