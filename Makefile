@@ -12,6 +12,8 @@ OPTIMISED = $(filter-out 0,$(RELEASE))
 SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
 # Every development target selects the same packages and features, so that all of them share one build.
 DEVELOPMENT = --workspace
+# This package depends on all others, so selecting it as well gives any package the features of that build.
+SAME_FEATURES = -p gregor-simulator
 # The benchmark program is a workspace of its own.
 BENCH_MANIFEST = --manifest-path tests/bench/Cargo.toml
 BENCH_BUILD = $(BENCH_MANIFEST) --target-dir target/bench --locked
@@ -19,7 +21,8 @@ BENCH = $(CARGO) run $(BENCH_BUILD) --release --
 STATIC = $(shell uname -m)-unknown-linux-gnu
 
 .DEFAULT_GOAL := help
-.PHONY: help build server simulator release install dist static image cluster test check check-format check-lints \
+.PHONY: help build server simulator release install dist static image cluster quick test test-clusters \
+	test-crates test-pins check check-format check-lints \
 	check-production check-docs check-alerts deny scenarios sweep selftest auto-mutants interop upgrade-test deb \
 	book testkit bench bench-partitions bench-scale soak check-bench sim-bench fmt fix bless verify clean
 
@@ -62,14 +65,29 @@ image: ## Build the container image gregor
 cluster: server ## Start three local nodes with data under ./gregor-data; Ctrl-C stops them; RELEASE=1
 	$(SERVER) cluster start -n 3 --foreground
 
-# The tests run the first seed of every scenario: `make scenarios` runs all seeds, twice. Tests of real sockets and
-# processes mostly wait, so two tests share a core.
-test: export RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
-test: build ## Run all tests that need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
-	$(CARGO) test $(DEVELOPMENT) --quiet
-	$(GREGOR) sim run --pins-only
-	$(GREGOR) sim run examples/ci/scenarios
-	$(GREGOR) sim sweep --seeds 10 --twice
+# Tests of real sockets and processes mostly wait, so two tests share a core.
+quick test: export RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
+
+quick: export GREGOR_INCREMENTAL = $(CURDIR)/target/incremental
+quick: ## Run the unit tests and tidy; ONLY=groups selects a crate, and ARGS=rebalance the tests with that name
+	$(CARGO) test $(if $(ONLY),-p gregor-$(ONLY) $(SAME_FEATURES),$(DEVELOPMENT)) --lib --quiet -- $(ARGS)
+
+test: ## Run all tests that need only Rust: unit, property, golden, tidy, real cluster, scenarios, determinism
+	$(CARGO) build $(DEVELOPMENT) --bins --tests --examples
+	@$(MAKE) --no-print-directory --jobs=3 --keep-going --output-sync=target test-clusters test-crates test-pins
+
+# The three parts of `test` run at once, and those that compute yield the CPU to the real clusters, which have timeouts.
+# `+` lets one part print as it runs; the others print when they end. Cargo has nothing to build, and needs no job slots.
+test-clusters:
+	MAKEFLAGS= $(CARGO) test -p gregor $(SAME_FEATURES) --test cluster --quiet
+
+test-crates:
+	+MAKEFLAGS= nice -n 5 $(CARGO) test $(DEVELOPMENT) --exclude gregor --no-fail-fast --quiet
+
+# `test-crates` runs the first seed of every scenario. `make verify` runs all seeds, twice, and a sweep.
+test-pins:
+	nice $(GREGOR) sim run --pins-only
+	nice $(GREGOR) sim run examples/ci/scenarios
 
 check: check-format check-production check-lints check-docs check-bench ## Check formatting, the production build, lints and docs
 

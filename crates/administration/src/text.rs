@@ -2,11 +2,11 @@
 
 use client::BrokerId;
 use collections::SortedSet;
-use protocol::wording::comma_list;
+use protocol::wording::{comma_list, plural};
 
 /// Returns `broker 4` or `brokers 4,5`.
 pub fn brokers_named(ids: &SortedSet<BrokerId>) -> String {
-    format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, comma_list(&Vec::from_iter(ids)))
+    format!("{} {}", plural(ids.len(), "broker", "brokers"), comma_list(&Vec::from_iter(ids)))
 }
 
 /// Formats a size with a decimal unit, such as `1.5 MB`.

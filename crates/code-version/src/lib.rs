@@ -20,6 +20,7 @@ const NEVER_SIMULATED: &[&str] = &[
     "crates/sim-cli",
     "crates/simulator",
     "crates/supervisor",
+    "crates/tidy",
 ];
 
 /// Other files in those directories are snapshots, or left by an editor.

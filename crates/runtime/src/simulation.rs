@@ -14,7 +14,7 @@
 //!
 //! Simulated code must not use anything that differs between runs: `std::{time, thread, fs, net}`,
 //! `tokio::sync::watch`, an unbiased `select!`, iteration in hash order, or a static that outlives a run. `clippy.toml`
-//! bans the types and methods concerned, and `crates/cli/tests/tidy.rs` the macro. A handle to a simulated socket, file or
+//! bans the types and methods concerned, and `crates/tidy` the macro. A handle to a simulated socket, file or
 //! timer is an id; the simulation holds its state.
 
 pub mod allocation;

@@ -1,10 +1,10 @@
 //! Minimizes a scenario with a service. Its runs differ, so a candidate must fail twice, and the result has a rate.
 
 use crate::{
-    explanation::counted,
     jobs::{ServiceRunner, expect_outputs_of, failure_name, is_unusable, without_faults},
     shrink,
 };
+use protocol::wording::counted;
 use runtime::time;
 use scenario::Scenario;
 use sim::{
@@ -110,7 +110,7 @@ impl<'a> Minimization<'a> {
     async fn reduce(&self, mut best: Scenario) -> Result<Scenario, MinimizationError> {
         let mut rejected = Vec::new();
         while let Some(candidate) = shrink::smaller(&best).into_iter().find(|candidate| !rejected.contains(candidate)) {
-            let steps = counted(best.timeline.len(), "step", "steps");
+            let steps = counted(best.timeline.len(), "step");
             (self.on_progress)(format!("{} runs; the best scenario has {steps}", self.runner.started.get()));
             if self.fails(&candidate).await? { best = candidate } else { rejected.push(candidate) }
         }

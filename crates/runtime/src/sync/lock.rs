@@ -27,8 +27,8 @@ thread_local! {
 }
 
 /// A mutex for short, synchronous critical sections. It cannot be held across an await, because its guard is not
-/// `Send`. A thread that holds one may acquire only locks of a later [`LockRank`]. Builds with debug assertions
-/// panic on a violation, which detects a potential deadlock even if it does not occur.
+/// `Send`. A thread that holds one may acquire only locks of a later [`LockRank`]. With
+/// [`crate::COSTLY_CHECKS`] a violation panics, which detects a potential deadlock even if it does not occur.
 pub struct Lock<T> {
     rank: LockRank,
     value: Mutex<T>,

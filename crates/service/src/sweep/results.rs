@@ -1,11 +1,11 @@
 //! Pure. The runs of a search of a service, and what they have shown.
 
 use crate::{
-    explanation::counted,
     jobs::{blame_baseline, failure_name},
     search::{Plan, Planner, STALLED, Stage},
 };
 use collections::{SortedMap, SortedSet};
+use protocol::wording::counted;
 use scenario::{EFFECTS, Scenario};
 use sim::{
     external::{ServiceSummary, UNUSABLE},
@@ -104,7 +104,7 @@ pub(super) fn blame_difference(outcome: &mut RunOutcome, first: &ServiceSummary)
         };
         Some(format!(
             "{id} has {} in {} in one run without faults, and {now} in the next: {advice}",
-            counted(earlier as usize, "output", "outputs"),
+            counted(earlier, "output"),
             place(topic)
         ))
     });

@@ -76,7 +76,7 @@ pub fn heading() -> String {
 pub fn describe_baseline(scenario: &Scenario, summary: &ServiceSummary, took: Duration) -> String {
     let inputs = scenario.input_count();
     let of_topic = |(topic, counts): (&String, &SortedMap<String, u32>)| {
-        let (outputs, place) = (counted(counts.values().sum::<u32>() as usize, "output"), place(topic));
+        let (outputs, place) = (counted(counts.values().sum::<u32>(), "output"), place(topic));
         match inputs.checked_sub(counts.len()) {
             _ if counts.keys().any(|id| service::is_made_up(id)) => {
                 format!("it writes {outputs} of its own to {place}")

@@ -1,19 +1,18 @@
 //! Enforces the rules of ARCHITECTURE.md and CONTRIBUTING.md: dependencies between crates, layers within `broker`,
 //! `checker` and `sim`, pure files, length limits, type names, and the links of the documentation.
 
-#![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
-
+use collections::{SortedMap, SortedSet};
 use regex::Regex;
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
 
-/// The workspace crates that each crate may depend on.
+/// The workspace crates that each crate may depend on, besides `collections`.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("code-version", &[]),
     ("bench", &[]),
+    ("collections", &[]),
     ("timeline", &[]),
     ("macros", &[]),
     ("instrumentation", &["macros"]),
@@ -229,8 +228,8 @@ fn crates() -> Vec<&'static str> {
 }
 
 /// Returns the text of every Rust file in the crates' `src` directories, keyed by its path from the workspace root.
-fn sources() -> BTreeMap<String, String> {
-    let mut found = BTreeMap::new();
+fn sources() -> SortedMap<String, String> {
+    let mut found = SortedMap::new();
     for name in crates() {
         collect(&root().join(directory(name)).join("src"), &mut found);
     }
@@ -238,7 +237,7 @@ fn sources() -> BTreeMap<String, String> {
 }
 
 /// Reads the Rust files below `folder`.
-fn collect(folder: &Path, into: &mut BTreeMap<String, String>) {
+fn collect(folder: &Path, into: &mut SortedMap<String, String>) {
     for entry in fs::read_dir(folder).expect("a source folder is readable") {
         let path = entry.expect("a source folder is readable").path();
         if path.is_dir() {
@@ -261,9 +260,9 @@ fn is_test(name: &str) -> bool {
 }
 
 /// Returns the names in a manifest's `[dependencies]` tables, excluding dev and build dependencies.
-fn dependencies(manifest: &str) -> BTreeSet<String> {
+fn dependencies(manifest: &str) -> SortedSet<String> {
     let mut inside = false;
-    let mut names = BTreeSet::new();
+    let mut names = SortedSet::new();
     for line in manifest.lines() {
         if line.starts_with('[') {
             inside = line.ends_with("dependencies]") && !line.contains("dev-") && !line.contains("build-");
@@ -280,7 +279,8 @@ fn crates_depend_only_on_allowed_lower_layers() {
         let manifest =
             fs::read_to_string(root().join(directory(name)).join("Cargo.toml")).expect("a crate has a manifest");
         for dependency in dependencies(&manifest).iter().filter(|dependency| crates().contains(&dependency.as_str())) {
-            assert!(allowed.contains(&dependency.as_str()), "crate {name} may not depend on {dependency}");
+            let is_allowed = dependency == "collections" || allowed.contains(&dependency.as_str());
+            assert!(is_allowed, "crate {name} may not depend on {dependency}");
         }
     }
 }
@@ -465,6 +465,23 @@ fn sources_contain_no_unfinished_work_markers() {
     }
 }
 
+/// No build has debug assertions, so such a check would never run.
+#[test]
+fn sources_do_not_depend_on_debug_assertions() {
+    for (name, text) in sources() {
+        assert!(!text.contains("debug_assert"), "{name} has a debug assertion: use `assert!`, or `COSTLY_CHECKS`");
+    }
+}
+
+/// The Makefile selects this program by its name, and would skip another.
+#[test]
+fn package_gregor_has_one_test_program() {
+    let entries = fs::read_dir(root().join("crates/gregor/tests")).expect("the folder is readable").flatten();
+    let is_program = |path: &PathBuf| path.extension().is_some_and(|it| it == "rs") || path.join("main.rs").exists();
+    let programs: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(is_program).collect();
+    assert_eq!(programs, [root().join("crates/gregor/tests/cluster.rs")], "make the others modules of cluster.rs");
+}
+
 /// Returns whether a doc comment has a code block that rustdoc would test: an indented one, or a fenced one that is not
 /// marked as `text`.
 fn has_doctest(text: &str) -> bool {
@@ -504,7 +521,7 @@ fn doctest_check_finds_code_blocks_but_not_text() {
 fn duplicate_types<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, Vec<&'a str>)> {
     let declaration = Regex::new(r"(?m)^ *pub(\([a-z: ]+\))? (struct|enum|union|trait|type) (?<name>\w+)")
         .expect("the pattern is valid");
-    let mut declared: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut declared: SortedMap<&str, Vec<&str>> = SortedMap::new();
     for (file, text) in files {
         for name in declaration.captures_iter(text).filter_map(|captures| captures.name("name")) {
             declared.entry(name.as_str()).or_default().push(file);
@@ -561,7 +578,7 @@ fn book_has_every_page_and_no_broken_link() {
     let docs = root().join("docs").canonicalize().expect("the folder exists");
     let contents = docs.join("SUMMARY.md");
     let chapters = links(&contents, &read(&contents)).into_iter().map(|(file, _)| file);
-    let pages: BTreeSet<PathBuf> = chapters.chain([contents.clone()]).collect();
+    let pages: SortedSet<PathBuf> = chapters.chain([contents.clone()]).collect();
     let is_missing = |file: &Path| file.extension().is_some_and(|it| it == "md") && !pages.contains(file);
 
     let files = fs::read_dir(&docs).expect("the folder is readable").flatten().map(|entry| entry.path());

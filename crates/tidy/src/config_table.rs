@@ -1,7 +1,5 @@
 //! Checks the table of configuration keys against the source: the code reads every honoured key and no ignored key.
 
-#![allow(clippy::disallowed_methods, reason = "a test reads the source tree")]
-
 use collections::SortedMap;
 use metadata::config::keys::{self, ConfigScope, KeyTreatment};
 use std::{

@@ -1,9 +1,10 @@
 //! Checks what Cargo builds for production, for development and for a user of the client.
 
-use std::{collections::BTreeSet, process::Command};
+use collections::SortedSet;
+use std::process::Command;
 
 /// Returns a line with the name, version and features of each package that `cargo tree` lists with these arguments.
-fn packages(arguments: &str) -> BTreeSet<String> {
+fn packages(arguments: &str) -> SortedSet<String> {
     let output = Command::new(env!("CARGO"))
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
         .args(["tree", "--frozen", "--color=never", "--prefix=none", "--format={p} {f}"])
@@ -14,7 +15,7 @@ fn packages(arguments: &str) -> BTreeSet<String> {
     String::from_utf8_lossy(&output.stdout).lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 
-fn has(packages: &BTreeSet<String>, name: &str) -> bool {
+fn has(packages: &SortedSet<String>, name: &str) -> bool {
     packages.iter().any(|line| line.split(' ').next() == Some(name))
 }
 
@@ -33,16 +34,16 @@ fn production_build_has_no_simulation() {
 fn simulator_enables_every_feature_of_workspace() {
     let (workspace, simulator) =
         (packages("--workspace --edges=no-dev"), packages("--package=gregor-simulator --edges=no-dev"));
-    let others: Vec<_> = workspace.difference(&simulator).filter(|line| !line.is_empty()).collect();
-    assert!(matches!(others[..], [only] if only.starts_with("gregor ")), "{others:?}");
+    let others: Vec<_> = workspace.difference(&simulator).filter_map(|line| line.split_whitespace().next()).collect();
+    assert_eq!(others, ["gregor", "gregor-tidy"]);
 }
 
 /// Its users are recompiled after each edit of a scenario or of any source file.
 #[test]
 fn only_programs_depend_on_code_version() {
     let users = packages("--workspace --edges=no-dev --invert=gregor-code-version");
-    let names: BTreeSet<&str> = users.iter().filter_map(|line| line.split_whitespace().next()).collect();
-    assert_eq!(names, BTreeSet::from(["gregor", "gregor-code-version", "gregor-simulator"]));
+    let names: SortedSet<&str> = users.iter().filter_map(|line| line.split_whitespace().next()).collect();
+    assert_eq!(names, SortedSet::from(["gregor", "gregor-code-version", "gregor-simulator"]));
 }
 
 /// A dev-dependency that enables a feature of a shared crate would make `make test` compile everything above it again.
