@@ -39,6 +39,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+/// Log filters select a connection's lines with those of the client.
+const LOG_TARGET: &str = "gregor_client::connection";
+
 /// A handle to an open connection. Cheap to clone; the connection closes when the last handle and the last
 /// [`PendingResponse`] are dropped.
 #[derive(Clone)]
@@ -392,7 +395,7 @@ impl Shared {
             let (unsent, writer) = state.outgoing.close();
             (std::mem::take(&mut state.waiting), unsent, writer)
         };
-        tracing::debug!(address = self.address, %cause, waiting = waiting.len(), "connection closed");
+        tracing::debug!(target: LOG_TARGET, address = self.address, %cause, waiting = waiting.len(), "connection closed");
         for (correlation_id, (_, sender)) in waiting {
             let sent = !unsent.contains(&correlation_id);
             let error = ClientError::Closed { address: self.address.clone(), cause: cause.clone(), sent };
@@ -437,7 +440,9 @@ impl Shared {
             None if correlation_id < 0 || correlation_id >= newest => {
                 return Err(format!("response has unknown correlation id {correlation_id}"));
             }
-            None => tracing::debug!(address = self.address, correlation_id, "late response dropped"),
+            None => {
+                tracing::debug!(target: LOG_TARGET, address = self.address, correlation_id, "late response dropped")
+            }
         }
         Ok(())
     }

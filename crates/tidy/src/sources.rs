@@ -1,5 +1,5 @@
-//! Enforces the rules of ARCHITECTURE.md and CONTRIBUTING.md: dependencies between crates, layers within `broker`,
-//! `checker` and `sim`, pure files, length limits, type names, and the links of the documentation.
+//! Checks the dependencies between crates, the layers within them, pure files, length limits, type names, and the links
+//! of the documentation.
 
 use collections::{SortedMap, SortedSet};
 use regex::Regex;
