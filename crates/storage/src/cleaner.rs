@@ -44,7 +44,7 @@ use crate::{
     event::CleanedBatch,
     gap_index::{GapEntries, GapIndex},
     leader_epochs::LeaderEpochs,
-    log::read_valid,
+    log::{Gap, read_valid},
     producer_state::{AbortedTransaction, ProducerState},
     recovery,
     segment::{Segment, corrupt, stem, suffixes},
@@ -65,7 +65,7 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
 };
-use transactions::{AbortedTransactions, CleanedTransactions};
+use transactions::{AbortedTransactions, CleanedTransactions, Outcome};
 
 /// The suffix of a file that the cleaner is writing (`LogFileUtils.CLEANED_FILE_SUFFIX`).
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
@@ -128,6 +128,7 @@ pub struct LogCompaction {
     pub(crate) cleanable: CleanableRange,
     pub(crate) high_watermark: Offset,
     pub(crate) epochs: LeaderEpochs,
+    pub(crate) gaps: Vec<Gap>,
     pub(crate) filter: RecordFilter,
     /// All segments, including the active one at its size when the compaction began.
     pub(crate) sources: Vec<SourceSegment>,
@@ -280,7 +281,7 @@ impl LogCompaction {
                 }
                 self.log.check()?;
                 let marker = if header.is_control() { EndTransactionMarker::from_batch(bytes) } else { None };
-                aborted.on_batch(&header, marker);
+                aborted.on_batch(&header, marker, &self.gaps);
                 if !is_cleanable(header.next_offset()) && !aborted.first_undecided_offset().is_some_and(is_cleanable) {
                     return Ok(aborted);
                 }
@@ -328,7 +329,7 @@ impl LogCompaction {
                 transactions.on_control(&header, EndTransactionMarker::from_batch(bytes));
                 runtime::mutated!("marker-key-dedupe", false, true)
             } else {
-                !transactions.on_data(&header)
+                transactions.on_data(&header) == Outcome::Committed
             };
             if has_keys && header.last_offset() >= first_dirty {
                 // A record that consumers cannot read must not replace one that they can.

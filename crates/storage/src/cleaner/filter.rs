@@ -6,6 +6,7 @@
 //! - a tombstone gets a delete horizon when it is first compacted, and is removed once that has passed (KIP-534); so is
 //!   the marker of a transaction that has no records left;
 //! - the records of an aborted transaction are removed immediately;
+//! - a tombstone whose transaction has an unknown outcome gets no delete horizon, because the older records remain;
 //! - the last batch of each active producer is retained, empty if necessary, to preserve its sequence number. The last
 //!   batch of a segment and the last batch below the first uncleanable offset are retained too, to preserve their end
 //!   offsets.
@@ -24,7 +25,10 @@
 //! **Limitation.** As in Kafka, this can still happen if the epoch's first batch is below the log start offset, or if
 //! an older cleaner removed it.
 
-use super::{offset_map::OffsetMap, transactions::CleanedTransactions};
+use super::{
+    offset_map::OffsetMap,
+    transactions::{CleanedTransactions, Outcome},
+};
 use crate::producer_state::{ProducerState, RecentBatches};
 use bytes::BytesMut;
 use protocol::{
@@ -120,9 +124,10 @@ impl RecordFilter {
         on_removed: &mut impl FnMut(Offset),
     ) -> Result<FilterResult, BatchError> {
         let header = batch.header;
-        let can_discard = match header.is_control() {
-            true => transactions.on_control(header, batch.marker),
-            false => transactions.on_data(header),
+        let outcome = (!header.is_control()).then(|| transactions.on_data(header));
+        let can_discard = match outcome {
+            Some(outcome) => outcome == Outcome::Aborted,
+            None => transactions.on_control(header, batch.marker),
         };
         // The offset map does not cover this batch, so it does not even get a delete horizon.
         if header.base_offset > map.latest() || header.next_offset() > self.first_uncleanable {
@@ -157,8 +162,8 @@ impl RecordFilter {
         }
         // A batch has a single delete horizon. If the map covers only part of the batch, some tombstones would expire
         // too early.
-        let needs_horizon =
-            (tombstones && header.last_offset() <= map.latest()) || (can_discard && header.is_control());
+        let is_mapped = header.last_offset() <= map.latest() && outcome != Some(Outcome::Unknown);
+        let needs_horizon = (tombstones && is_mapped) || (can_discard && header.is_control());
         let horizon = (self.expires && needs_horizon && header.delete_horizon().is_none())
             .then(|| WallMillis(self.now.0.saturating_add(self.delete_retention_ms)));
         if count == kept.len() && horizon.is_none() {

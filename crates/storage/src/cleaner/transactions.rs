@@ -5,13 +5,30 @@
 //! records are removed immediately (`CleanedTransactionMetadata`). Kafka finds aborted transactions in its transaction
 //! index; gregor scans the batches first, so that a lost index cannot make the cleaner replace committed records with
 //! aborted ones.
+//!
+//! A transaction that is open where the log has lost records ([`Gap`]) may have lost its marker, so the producer's next
+//! marker says nothing about it. Its outcome is unknown, and decides no deletion.
 
+use crate::log::Gap;
 use protocol::{
     ids::{Offset, ProducerId},
     record_batch::{BatchHeader, EndTransactionMarker},
     transaction::TransactionResult,
 };
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
+};
+
+/// The outcome of the transaction of a data batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The transaction was committed, or the batch is not transactional.
+    Committed,
+    Aborted,
+    /// The marker may be lost. The records replace no others, and only a later record of their key removes them.
+    Unknown,
+}
 
 /// The aborted transactions of a log, collected by scanning its batches in order.
 #[derive(Debug, Default)]
@@ -19,12 +36,21 @@ pub(crate) struct AbortedTransactions {
     ongoing: BTreeMap<ProducerId, Offset>,
     /// The producer id and marker offset of each aborted transaction, by first offset.
     aborted: BTreeMap<Offset, (ProducerId, Offset)>,
+    /// The producer id of each transaction that is open at a gap, and its offsets up to that gap.
+    unknown: Vec<(ProducerId, Range<Offset>)>,
+    /// The offset after the previous batch.
+    next_offset: Offset,
     has_markers: bool,
 }
 
 impl AbortedTransactions {
-    /// Processes the next batch. `marker` is the decoded marker of a control batch.
-    pub fn on_batch(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) {
+    /// Processes the next batch. `marker` is the decoded marker of a control batch, and `gaps` are the log's.
+    pub fn on_batch(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>, gaps: &[Gap]) {
+        let skipped = std::mem::replace(&mut self.next_offset, header.next_offset())..header.base_offset;
+        if gaps.iter().any(|gap| gap.from.max(skipped.start) < gap.to.min(skipped.end)) {
+            let open = std::mem::take(&mut self.ongoing);
+            self.unknown.extend(open.iter().map(|(producer_id, first)| (*producer_id, *first..skipped.start)));
+        }
         self.has_markers |= marker.is_some();
         if !header.is_transactional() {
             return;
@@ -54,7 +80,7 @@ impl AbortedTransactions {
     pub fn tracker_from(&self, offset: Offset) -> CleanedTransactions {
         let remaining = self.aborted.iter().filter(|(_, (_, marker))| *marker >= offset);
         let aborted = remaining.map(|(first_offset, (producer_id, _))| (*first_offset, *producer_id)).collect();
-        CleanedTransactions { aborted, ..CleanedTransactions::default() }
+        CleanedTransactions { aborted, unknown: self.unknown.clone(), ..CleanedTransactions::default() }
     }
 }
 
@@ -63,6 +89,8 @@ impl AbortedTransactions {
 pub(crate) struct CleanedTransactions {
     /// Aborted transactions that the pass has not reached yet.
     aborted: VecDeque<(Offset, ProducerId)>,
+    /// The producer id and offsets of each transaction with an unknown outcome.
+    unknown: Vec<(ProducerId, Range<Offset>)>,
     /// Aborted transactions whose marker is still ahead, and whether one of their batches was seen.
     ongoing_aborted: BTreeMap<ProducerId, bool>,
     /// The producers of committed transactions of which a batch was seen and the marker is still ahead.
@@ -77,20 +105,25 @@ impl CleanedTransactions {
         self.retained.insert((producer_id, offset));
     }
 
-    /// Processes a data batch, and returns whether it belongs to an aborted transaction.
-    pub fn on_data(&mut self, header: &BatchHeader) -> bool {
+    /// Processes a data batch, and returns the outcome of its transaction.
+    pub fn on_data(&mut self, header: &BatchHeader) -> Outcome {
         self.advance_to(header.last_offset());
         if !header.is_transactional() {
-            return false;
+            return Outcome::Committed;
+        }
+        if self.unknown.iter().any(|(id, offsets)| *id == header.producer_id && offsets.contains(&header.base_offset)) {
+            // If the gap held only data, the next marker is this transaction's, and consumers need it.
+            self.retain_next_marker(header.base_offset, header.producer_id);
+            return Outcome::Unknown;
         }
         match self.ongoing_aborted.get_mut(&header.producer_id) {
             Some(seen) => {
                 *seen = true;
-                true
+                Outcome::Aborted
             }
             None => {
                 self.ongoing_committed.insert(header.producer_id);
-                false
+                Outcome::Committed
             }
         }
     }

@@ -104,9 +104,10 @@ impl Log {
         self.truncations.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Returns the current cleanable range, or `None` if the topic is not compacted or the log is offline.
+    /// Returns the current cleanable range, or `None` if the topic is not compacted or the log is offline. A log also
+    /// waits until its gaps are repaired or accepted: a marker that returns would apply to records that count as clean.
     pub fn cleanable(&self, high_watermark: Offset, now: WallMillis) -> Option<CleanableRange> {
-        if !self.config.compacts || self.is_offline() {
+        if !self.config.compacts || self.is_offline() || self.is_missing_records() {
             return None;
         }
         Some(policy::cleanable(&self.segment_infos(), &self.log_offsets(high_watermark), &self.config, now))
@@ -174,6 +175,7 @@ impl Log {
             cleanable,
             high_watermark,
             epochs: self.epochs.clone(),
+            gaps: self.gaps().to_vec(),
             filter,
             sources: self.segments.iter().map(source).collect(),
             snapshots: self.snapshots.range(..cleanable.first_uncleanable).copied().collect(),

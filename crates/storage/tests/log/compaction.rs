@@ -690,6 +690,47 @@ fn compaction_removes_no_committed_record_when_later_batch_has_flipped_bit() {
 }
 
 #[test]
+fn lost_marker_neither_decides_a_deletion_nor_blocks_compaction() {
+    for next_commits in [None, Some(false), Some(true)] {
+        simulated(1, move |disk, device| async move {
+            let mut log = create(&disk, compacted()).await;
+            put(&mut log, &[(1, true), (2, true)], 1);
+            let transaction = keyed(Compression::None, (10, 0, 0), true, &[(1, true), (2, false), (3, true)], 2);
+            append_as_follower(&mut log, transaction);
+            log.roll(NOW).expect("disk is healthy");
+            append_as_follower(&mut log, marker((10, 0), next_commits != Some(true), 3));
+            log.roll(NOW).expect("disk is healthy");
+            put(&mut log, &[(3, true)], 4);
+            if let Some(commits) = next_commits {
+                append_as_follower(&mut log, keyed(Compression::None, (10, 0, 3), true, &[(4, true)], 5));
+                append_as_follower(&mut log, marker((10, 0), commits, 6));
+            }
+            log.close().expect("disk is healthy").await.expect("disk is healthy");
+            drop(log);
+            let path = format!("{DIRECTORY}/{:020}.log", 5);
+            assert!(device.corrupt(&path, FileCorruption::Remove));
+            let mut log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("log should open");
+            assert!(log.cleanable(log.log_end_offset(), NOW).is_none(), "the marker may still be re-replicated");
+            let accepted = log.accept_missing(Offset(i64::MAX)).expect("disk is healthy");
+            accepted.expect("records are missing").await.expect("disk is healthy");
+            for round in 1..=3 {
+                put(&mut log, &[(9, true)], 7);
+                log.roll(NOW).expect("disk is healthy");
+                compact_all(&mut log, &disk, CleanerConfig::default(), round * 2 * DELETE_RETENTION_MS).await;
+            }
+            let stored = contents(&log);
+            let offsets = stored.iter().flat_map(|batch| &batch.records).map(|record| record.offset.0);
+            let expected: &[i64] = match next_commits {
+                None => &[0, 1, 2, 3, 6, 9],
+                Some(false) => &[0, 1, 2, 3, 6, 8, 11],
+                Some(true) => &[0, 1, 2, 3, 6, 7, 8, 11],
+            };
+            assert_eq!(offsets.collect::<Vec<_>>(), expected, "{next_commits:?}");
+        });
+    }
+}
+
+#[test]
 fn compaction_retains_first_batch_of_leader_epoch_when_checkpoint_has_moved_into_gap() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, compacted()).await;
