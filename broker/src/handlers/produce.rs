@@ -120,7 +120,7 @@ impl LeaderRequest for ProduceRequest {
     }
 
     fn timeout_ms(&self) -> i32 {
-        // `timeout_ms` limits only the wait for replicas, and some clients send zero.
+        // `timeout_ms` limits only the waits for replicas and for validation, and some clients send zero.
         i32::MAX
     }
 }
@@ -180,7 +180,7 @@ async fn append(
     mut transactional: TransactionalAppends,
 ) -> HandlerResult {
     let (mut pending, version) = (Vec::new(), context.api_version);
-    let mut validator = BatchValidator::new(&services.validation_slots, &context);
+    let mut validator = BatchValidator::new(&services.validation_slots, &context, timeout_ms);
     let mut response = ProduceResponse::default();
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.batches.len());
@@ -285,7 +285,13 @@ async fn validate(
     let topic = image.topic(tp.topic_id).ok_or(Rejection::Code(ErrorCode::UnknownTopicOrPartition))?;
     let replica = locate::replica_even_if_stalled(services, topic, tp.partition).map_err(Rejection::Code)?;
     let config = services.topic_configs.get(image, &topic.name);
-    let (records, header) = validator.validate(records, config).await?;
+    let sent = BatchHeader::parse(&records).ok();
+    let (records, header) = validator.validate(records, config).await.inspect_err(|rejection| {
+        // The producer's next batch may be in another size class, and must not overtake the retry.
+        if let (Rejection::Code(ErrorCode::RequestTimedOut), Some(sent)) = (rejection, &sent) {
+            replica.expect_retry_after_stall(sent);
+        }
+    })?;
     // Offsets and leader epoch are assigned in place if nothing else references the request buffer; otherwise in a
     // copy.
     Ok((replica, records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])), header))

@@ -8,6 +8,9 @@
 //! Bytes do not bound the time of gzip and zstd compression: the client chooses the records, and perhaps the level, so
 //! that a batch of 100 KiB takes half a minute. Such a batch is never recompressed inline. At a level above the default
 //! it has threads of its own, and delays only other batches of that kind.
+//!
+//! A batch waits only behind batches of its own size class, so a small one never waits for a large one. It gets
+//! `REQUEST_TIMED_OUT` if it has no thread by the request's timeout.
 
 use super::Rejection;
 use bytes::{Bytes, BytesMut};
@@ -22,13 +25,21 @@ use protocol::{
     },
 };
 use requests::context::RequestContext;
-use runtime::{sync::Semaphore, task, time};
+use runtime::{
+    sync::Semaphore,
+    task,
+    time::{self, Instant},
+};
 use std::sync::Arc;
 
-/// The maximum number of ordinary batches that a broker validates on blocking threads at once.
+/// The maximum number of small batches, and of ordinary ones, that a broker validates on blocking threads at once.
 const VALIDATION_THREADS: usize = 4;
 /// The same for batches that are recompressed at a high level.
 const HIGH_LEVEL_THREADS: usize = 2;
+/// The decompressed size up to which a batch is small, in bytes: twice the default `batch.size`.
+const SMALL_BYTES_MAX: usize = 32 << 10;
+/// The shortest timeout for the wait for threads, in milliseconds. Some clients send a timeout of zero.
+const TIMEOUT_MS_MIN: i32 = 2_000;
 /// The decompressed size above which a [`SlotPool`] admits only one batch at a time, in bytes.
 const ORDINARY_BYTES_MAX: usize = 8 << 20;
 /// The bytes that a request of any size may decompress on blocking threads: enough for the largest valid batch.
@@ -50,15 +61,13 @@ impl Default for ValidationSlots {
     }
 }
 
-/// The permits for one kind of batch, by decompressed size.
-struct SlotPool {
-    ordinary: Arc<Semaphore>,
-    large: Arc<Semaphore>,
-}
+/// The permits for one kind of batch, for each size class with its largest decompressed size in bytes.
+struct SlotPool([(usize, Arc<Semaphore>); 3]);
 
 impl SlotPool {
-    fn new(ordinary: usize) -> Self {
-        Self { ordinary: Arc::new(Semaphore::new(ordinary)), large: Arc::new(Semaphore::new(1)) }
+    fn new(threads: usize) -> Self {
+        let classes = [(SMALL_BYTES_MAX, threads), (ORDINARY_BYTES_MAX, threads), (usize::MAX, 1)];
+        Self(classes.map(|(bytes_max, permits)| (bytes_max, Arc::new(Semaphore::new(permits)))))
     }
 }
 
@@ -68,14 +77,17 @@ pub(super) struct BatchValidator<'a> {
     /// The bytes that the request may still decompress on blocking threads.
     allowance_bytes: usize,
     api_version: i16,
+    /// The end of the wait for threads.
+    deadline: Instant,
     /// The bytes processed inline since the task last yielded.
     inline_bytes: usize,
 }
 
 impl<'a> BatchValidator<'a> {
-    pub fn new(slots: &'a ValidationSlots, context: &RequestContext) -> Self {
+    pub fn new(slots: &'a ValidationSlots, context: &RequestContext, timeout_ms: i32) -> Self {
         let allowance_bytes = REQUEST_ALLOWANCE_BYTES + context.request_bytes * INLINE_RATIO_MAX;
-        Self { slots, allowance_bytes, api_version: context.api_version, inline_bytes: 0 }
+        let deadline = context.deadline_within(timeout_ms.max(TIMEOUT_MS_MIN));
+        Self { slots, allowance_bytes, api_version: context.api_version, deadline, inline_bytes: 0 }
     }
 
     /// Validates a batch, and returns it in the topic's codec with its header.
@@ -104,9 +116,13 @@ impl<'a> BatchValidator<'a> {
         }
         let is_high_level = leveled.is_some_and(|(codec, level)| codec.is_high_level(level));
         let pool = if is_high_level { &self.slots.high_level } else { &self.slots.common };
-        let (mut slots, mut bytes_max) = (&pool.ordinary, ORDINARY_BYTES_MAX);
+        // Only decompression tells the size, so a batch moves up from the class of the bytes that were sent.
+        let mut class = pool.0.partition_point(|(bytes_max, _)| *bytes_max < records.len());
         loop {
-            let slot = slots.clone().acquire_owned().await.expect("the semaphore is never closed");
+            let (bytes_max, slots) = pool.0[class].clone();
+            let slot = time::timeout_at(self.deadline, slots.acquire_owned()).await;
+            let slot = slot.map_err(|_| Rejection::Code(ErrorCode::RequestTimedOut))?;
+            let slot = slot.expect("the semaphore is never closed");
             let (config, budget) = (config.clone(), bytes_max.min(self.allowance_bytes));
             let validation = task::blocking(move || {
                 let (_slot, mut unused) = (slot, budget);
@@ -116,10 +132,10 @@ impl<'a> BatchValidator<'a> {
             let (result, used);
             (records, result, used) = validation.await.map_err(|_| Rejection::Code(ErrorCode::UnknownServerError))?;
             self.allowance_bytes -= used;
-            if bytes_max == usize::MAX || result != Err(BatchError::OverBudget { budget: ORDINARY_BYTES_MAX }) {
+            if result != Err(BatchError::OverBudget { budget: bytes_max }) {
                 return result.map(|header| (records, header)).map_err(Rejection::Batch);
             }
-            (slots, bytes_max) = (&pool.large, usize::MAX);
+            class += 1;
         }
     }
 }
@@ -194,6 +210,16 @@ mod tests {
         stored: CompressionType,
         level: i32,
     ) -> Option<Compression> {
+        validate_value(slots, sent, stored, level, b"value").await.ok()?.compression()
+    }
+
+    async fn validate_value(
+        slots: &ValidationSlots,
+        sent: Compression,
+        stored: CompressionType,
+        level: i32,
+        value: &[u8],
+    ) -> Result<BatchHeader, Rejection> {
         let config = TopicConfig {
             compression_type: stored,
             compression_gzip_level: level,
@@ -201,10 +227,27 @@ mod tests {
             ..TopicConfig::resolve(&Image::default(), &Properties::new(), "orders")
         };
         let mut batch = BatchBuilder::new(sent);
-        batch.push(WallMillis(time::wall_now()), None, Some(b"value"), &[]);
+        batch.push(WallMillis(time::wall_now()), None, Some(value), &[]);
         let batch = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
-        let mut validator = BatchValidator::new(slots, &context(PRODUCE, 9));
-        validator.validate(batch, Arc::new(config)).await.ok()?.1.compression()
+        let deadline = time::now() + std::time::Duration::from_secs(60);
+        let mut validator = BatchValidator::new(slots, &RequestContext { deadline, ..context(PRODUCE, 9) }, 0);
+        Ok(validator.validate(batch, Arc::new(config)).await?.1)
+    }
+
+    #[test]
+    fn only_batches_of_the_same_size_class_wait_for_busy_threads_and_they_time_out() {
+        run(|| async {
+            for (level, sent) in [(6, Compression::None), (7, Compression::None), (7, Compression::Zstd)] {
+                let (slots, larger) = (ValidationSlots::default(), vec![0; SMALL_BYTES_MAX]);
+                let validate = |value| validate_value(&slots, sent, CompressionType::Gzip, level, value);
+                assert!(validate(&larger).await.is_ok());
+                for (_, busy) in slots.common.0[1..].iter().chain(&slots.high_level.0[1..]) {
+                    busy.forget_permits(usize::MAX);
+                }
+                assert!(validate(b"value").await.is_ok());
+                assert!(matches!(validate(&larger).await, Err(Rejection::Code(ErrorCode::RequestTimedOut))));
+            }
+        });
     }
 
     #[test]
