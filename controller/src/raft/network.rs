@@ -378,12 +378,9 @@ impl RaftNetworkV2<RaftTypes> for Peer {
         request: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<AppendResult<RaftTypes>, RPCError<RaftTypes>> {
-        // The peer acknowledges entries after its fsync, which may take longer than the heartbeat interval.
-        let timeout = if request.entries.is_empty() {
-            option.hard_ttl()
-        } else {
-            option.hard_ttl().max(self.options.peer_timeout)
-        };
+        // openraft allows one heartbeat interval, and the round trip or the peer's fsync may take longer. It uses a late
+        // response, and waiting for one holds up only the messages to this peer, which share the connection anyway.
+        let timeout = option.hard_ttl().max(self.options.peer_timeout);
         let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
         let call = self.call_encoded(RaftMessageType::AppendEntries, codec::encode(&request).into(), timeout);
         let response = link.voter.unless_stopped(call).await;
