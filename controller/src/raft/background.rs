@@ -41,7 +41,7 @@ impl Raft {
             self.join(),
             self.snapshot_by_size(),
             self.compare_histories(),
-            self.follow_members(),
+            futures_util::future::try_join(self.follow_members(), self.withhold_heartbeats()),
             self.maintain_membership(),
         );
         runtime::select! {

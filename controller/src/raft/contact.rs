@@ -1,8 +1,9 @@
 //! Whether this controller is part of a working quorum. Raft's own state does not say: with pre-votes, a follower keeps
 //! its last leader until another one is elected.
 
-use super::{Raft, types::RaftTypes};
+use super::{Raft, background::BackgroundError, types::RaftTypes};
 use openraft::{
+    ServerState,
     errors::RaftError,
     raft::{AppendEntriesRequest, StreamAppendResult},
 };
@@ -48,12 +49,34 @@ impl Raft {
         if self.leadership().current().is_leader {
             return true;
         }
-        // A leader keeps sending heartbeats to a minority, so its follower must count the voters unless two suffice.
+        // A follower may have heard from the leader of a minority, so it must count the voters unless two suffice.
+        self.has_leader_contact(self.options.contact_timeout()) && self.reaches_majority(1).await
+    }
+
+    /// Returns whether the voters that respond are a majority, with this controller if it is one. Asks none if the
+    /// `known` number of other voters is enough.
+    async fn reaches_majority(&self, known: usize) -> bool {
         let mut voters = self.members();
         voters.nodes.retain(|_, member| member.is_voter);
         let (majority, own) = (voters.voters().majority(), usize::from(voters.has_voter(self.quorum.key())));
-        self.has_leader_contact(self.options.contact_timeout())
-            && (majority <= 1 + own || self.peers.statuses(&voters).await.len() + own >= majority)
+        known + own >= majority || self.peers.statuses(&voters).await.len() + own >= majority
+    }
+
+    /// Stops the heartbeats of a leader that has lost its majority, for as long as it cannot reach one. A follower that
+    /// gets them votes for no one else, and the other voters may need its vote (KIP-595, check quorum).
+    ///
+    /// openraft's `quorum_loss_probe_interval` silences a leader after one election timeout without acknowledgements.
+    /// Those wait for the followers' fsyncs, so it would also depose each leader of a quorum with slow disks.
+    pub(super) async fn withhold_heartbeats(&self) -> Result<(), BackgroundError> {
+        let mut was_cut_off = false;
+        loop {
+            time::sleep(self.options.election_timeout_min).await;
+            let is_elected = self.raft.server_metrics().borrow().state == ServerState::Leader;
+            let is_cut_off = is_elected && !self.leadership().current().is_leader && !self.reaches_majority(0).await;
+            if std::mem::replace(&mut was_cut_off, is_cut_off) != is_cut_off {
+                self.raft.runtime_config().heartbeat(!is_cut_off);
+            }
+        }
     }
 
     /// Returns whether this follower has caught up since it started, and has heard from a leader within `age`.
