@@ -27,8 +27,6 @@ pub(crate) const CONSOLE_FILE: &str = "console.url";
 pub(crate) const LOG_FILE: &str = "supervisor.log";
 /// How often a detached supervisor checks that its cluster still exists.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a supervisor that exits may hold its lock after it has lost its command line.
-const EXIT_TIME: Duration = Duration::from_millis(500);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The contents of [`ADDRESS_FILE`].
@@ -84,18 +82,10 @@ pub(crate) fn running_supervisor(folder: &Path) -> Option<SupervisorAddress> {
 /// The supervisor holds its lock, but is not among this system's processes. Neither are the nodes then, which would
 /// look as if they were down.
 fn supervisor_pid(folder: &Path) -> Result<Option<Pid>, SupervisorError> {
-    let find = || {
+    identity::retry_after_exit(|| {
         let Some(pid) = running_supervisor(folder).and_then(|running| running.pid) else { return Ok(None) };
-        identity::find(folder, ClusterRole::Supervisor, pid).map(|process| Some(process.pid)).ok_or_else(|| {
-            let path = folder.display();
-            SupervisorError::conflict(format!(
-                "the cluster in {path} is running in another container or on another host: run this command there"
-            ))
-        })
-    };
-    find().or_else(|_| {
-        std::thread::sleep(EXIT_TIME);
-        find()
+        let process = identity::find(folder, ClusterRole::Supervisor, pid);
+        process.map(|process| Some(process.pid)).ok_or_else(|| identity::runs_elsewhere("the supervisor", folder))
     })
 }
 
@@ -103,12 +93,13 @@ fn supervisor_pid(folder: &Path) -> Result<Option<Pid>, SupervisorError> {
 /// must call [`run`].
 ///
 /// # Errors
-/// The supervisor fails to start, or runs in another PID namespace.
+/// The supervisor fails to start, or it or a node runs in another PID namespace.
 pub async fn ensure_running(cluster: &LocalCluster) -> Result<ControlClient, SupervisorError> {
     supervisor_pid(cluster.folder())?;
     if let Some(address) = cluster.control_address() {
         return Ok(ControlClient::new(address));
     }
+    cluster.check_nodes_are_local()?;
     let path = cluster.folder().join(LOG_FILE);
     let log = files::append(&path)?;
     let mut command = Command::new("nohup");
@@ -169,8 +160,9 @@ pub async fn run(folder: &Path, console: Option<String>) -> Result<(), Superviso
 /// Kills the cluster's supervisor if it is a detached one, and waits until it has exited. It has no state to save.
 ///
 /// # Errors
-/// The process cannot be signalled, or runs in another PID namespace.
+/// The process cannot be signalled, or it or a node runs in another PID namespace.
 pub fn stop(cluster: &LocalCluster) -> Result<(), SupervisorError> {
+    cluster.check_nodes_are_local()?;
     let Some(pid) = supervisor_pid(cluster.folder())? else { return Ok(()) };
     kill_process(pid, Signal::KILL).map_err(|error| SupervisorError::failed(format!("the supervisor: {error}")))?;
     Ok(File::open(cluster.folder().join(ADDRESS_FILE))?.lock_shared()?)

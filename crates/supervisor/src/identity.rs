@@ -4,9 +4,13 @@
 //! namespace, such as a container that shares the directory. A command line alone proves nothing either, because a host
 //! also lists the processes of its containers, where the same path is another directory.
 
+use crate::SupervisorError;
 use rustix::process::Pid;
-use std::{ffi::OsString, fs, path::Path};
+use std::{ffi::OsString, fs, path::Path, time::Duration};
 use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
+
+/// How long a process that exits may hold its locks after it has lost its command line.
+const EXIT_TIME: Duration = Duration::from_millis(500);
 
 /// What a process is to the cluster in a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +40,22 @@ pub(crate) fn find(folder: &Path, role: ClusterRole, pid: u32) -> Option<Cluster
 pub(crate) fn find_all(folder: &Path) -> Vec<ClusterProcess> {
     let system = load_processes(ProcessesToUpdate::All);
     system.processes().values().filter_map(|process| recognize(folder, process)).collect()
+}
+
+/// Runs a search for the holder of a lock, and repeats it once if it fails: the holder may have been exiting.
+pub(crate) fn retry_after_exit<T>(find: impl Fn() -> Result<T, SupervisorError>) -> Result<T, SupervisorError> {
+    find().or_else(|_| {
+        std::thread::sleep(EXIT_TIME);
+        find()
+    })
+}
+
+/// Returns the error for a process that holds its lock, but is not among this system's processes.
+pub(crate) fn runs_elsewhere(process: &str, folder: &Path) -> SupervisorError {
+    let path = folder.display();
+    SupervisorError::conflict(format!(
+        "{process} of the cluster in {path} is running in another container or on another host: run this command there"
+    ))
 }
 
 pub(crate) fn load_processes(which: ProcessesToUpdate<'_>) -> System {

@@ -18,9 +18,10 @@ use scenario::FIRST_CONTROLLER;
 use std::{
     collections::BTreeMap,
     ffi::OsString,
+    fs::{File, TryLockError},
     os::unix::process::CommandExt,
     path::Path,
-    process::{Command, Stdio},
+    process::Command,
     time::Duration,
 };
 use sysinfo::ProcessesToUpdate;
@@ -28,6 +29,8 @@ use sysinfo::ProcessesToUpdate;
 /// The time that a node has to start accepting connections, and to exit.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The file in a node's directory that is locked while the node runs.
+const LOCK_FILE: &str = ".lock";
 
 impl LocalCluster {
     /// Returns the process id of a node, or `None` if it is not running.
@@ -64,6 +67,28 @@ impl LocalCluster {
         identity::find(self.folder(), ClusterRole::Node(id), pid)
     }
 
+    /// Fails if a node whose directory is locked, and which is therefore running, is not among this system's processes.
+    ///
+    /// # Errors
+    /// Names the first such node.
+    pub fn check_nodes_are_local(&self) -> Result<(), SupervisorError> {
+        let is_locked = |id: &i32| {
+            let file = File::open(self.node_folder(*id).join(LOCK_FILE));
+            file.is_ok_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)))
+        };
+        identity::retry_after_exit(|| {
+            let unseen = self.ids().into_iter().filter(|id| self.pid(*id).is_none()).find(is_locked);
+            unseen.map_or(Ok(()), |id| Err(identity::runs_elsewhere(&format!("node {id}"), self.folder())))
+        })
+    }
+
+    /// Locks a node's directory for as long as any process has the returned empty file open.
+    pub(super) fn lock_node_folder(&self, id: i32) -> Result<File, SupervisorError> {
+        let path = self.node_folder(id).join(LOCK_FILE);
+        let file = files::append(&path)?;
+        file.lock_shared().map(|()| file).map_err(files::at(&path))
+    }
+
     /// Starts a node's process, which outlives this one. Returns false if the node is running already.
     ///
     /// # Errors
@@ -86,7 +111,8 @@ impl LocalCluster {
         // In its own process group, the node gets no signals from the terminal.
         let mut command = Command::new("nohup");
         command.process_group(0).args(program).arg(self.properties_file(id));
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        // The node inherits the lock with its standard input, whatever its roles and its program are.
+        command.stdin(self.lock_node_folder(id)?).stdout(log.try_clone()?).stderr(log);
         // A node would take a test's variables, which are meant for its clients, as properties.
         let is_for_clients = |name: &OsString| self.is_temporary && name.as_encoded_bytes().starts_with(b"KAFKA_");
         for name in std::env::vars_os().map(|(name, _)| name).filter(is_for_clients) {

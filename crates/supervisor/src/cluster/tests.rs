@@ -147,6 +147,18 @@ fn no_signal_goes_to_other_process_that_has_pid_of_node_or_supervisor() {
 }
 
 #[test]
+fn cluster_is_neither_started_nor_stopped_while_unseen_node_locks_its_directory() {
+    let (_folder, cluster) = create(&plan(ClusterSpec::default()));
+    let lock = cluster.lock_node_folder(2).unwrap();
+    let started = block_on_real(detached::ensure_running(&cluster)).map(drop);
+    for error in [started.unwrap_err(), detached::stop(&cluster).unwrap_err()] {
+        assert!(error.message.starts_with("node 2 ") && error.message.contains("in another container"), "{error}");
+    }
+    drop(lock);
+    detached::stop(&cluster).unwrap();
+}
+
+#[test]
 fn property_is_rejected_when_it_is_managed_mistyped_or_invalid() {
     let error = |key, value| check_property(key, value).unwrap_err().message;
     assert_eq!(error("log.dirs", "/a"), "a local cluster chooses log.dirs for each node: omit it");

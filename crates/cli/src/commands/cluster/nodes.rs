@@ -30,8 +30,9 @@ impl SelectorArgs {
     /// Returns the selected nodes; all without a selector.
     ///
     /// # Errors
-    /// The selector is invalid, or matches no node.
+    /// The selector is invalid or matches no node, or a node runs in another PID namespace.
     pub async fn resolve(&self, cluster: &LocalCluster) -> Result<Vec<i32>, CliError> {
+        cluster.check_nodes_are_local()?;
         let are_ids = self.selector.iter().all(|word| word.parse::<i32>().is_ok());
         let text =
             if self.selector.is_empty() { "all".into() } else { self.selector.join(if are_ids { "," } else { " " }) };
