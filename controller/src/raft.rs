@@ -10,6 +10,8 @@ mod codec;
 mod configuration;
 mod contact;
 mod description;
+#[cfg(test)]
+mod golden;
 mod leadership;
 mod log_store;
 mod members;

@@ -6,7 +6,7 @@
 //! further writes, because the state on disk is unknown. `log_store/contents.rs` interprets the frames; this file
 //! contains no Raft logic.
 
-mod contents;
+pub(super) mod contents;
 pub(super) mod frames;
 mod segments;
 
