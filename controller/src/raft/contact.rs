@@ -65,8 +65,8 @@ impl Raft {
     /// Stops the heartbeats of a leader that has lost its majority, for as long as it cannot reach one. A follower that
     /// gets them votes for no one else, and the other voters may need its vote (KIP-595, check quorum).
     ///
-    /// openraft's `quorum_loss_probe_interval` silences a leader after one election timeout without acknowledgements.
-    /// Those wait for the followers' fsyncs, so it would also depose each leader of a quorum with slow disks.
+    /// openraft's `quorum_loss_probe_interval` silences a leader after one election timeout without acknowledgements,
+    /// even if the voters are only slow. This waits for the quorum timeout, and then asks whether they are there.
     pub(super) async fn withhold_heartbeats(&self) -> Result<(), BackgroundError> {
         let mut was_cut_off = false;
         loop {
