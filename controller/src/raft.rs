@@ -9,6 +9,8 @@ mod backoff;
 mod configuration;
 mod contact;
 mod description;
+#[cfg(test)]
+mod golden;
 mod leadership;
 mod log_store;
 mod members;
