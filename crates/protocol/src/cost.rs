@@ -45,11 +45,12 @@ pub struct RequestCost {
 /// # Errors
 /// `TooCostly` if they exceed [`WORKING_BYTES_MAX`] without the API's [`Api::result_bytes`].
 pub(crate) fn working_bytes(api: &Api, client_id_bytes: usize, usage: &MessageUsage) -> Result<usize, GuardError> {
-    // A Raft request has no list, and its parts are large.
+    // A Raft request has no list, and its parts are large and, like records, decoded in place.
+    let copied_bytes = if api.key == RAFT { 0 } else { usage.copied_bytes };
     let unseen = if api.is_internal() && api.key != RAFT { usage.size_bytes / INTERNAL_ELEMENT_BYTES } else { 0 };
     let parts = [
         (usage.elements + unseen).saturating_mul(ELEMENT_BYTES),
-        (usage.copied_bytes + client_id_bytes).saturating_mul(COPIES),
+        (copied_bytes + client_id_bytes).saturating_mul(COPIES),
         usage.repeated_bytes.saturating_mul(NESTED_COPIES),
     ];
     let bytes = parts.into_iter().fold(REQUEST_BYTES, usize::saturating_add);

@@ -1,5 +1,6 @@
 //! Clean shutdown reporting in BrokerRegistration, including the logs that are corrupt despite the clean shutdown.
 
+use super::REPORTED_REPLICAS_MAX;
 use crate::ids::{BrokerEpoch, PartitionIndex};
 use crate::messages::BrokerRegistrationRequest;
 use serde::{Deserialize, Serialize};
@@ -29,14 +30,16 @@ impl CleanShutdownProof {
     }
 
     /// Extracts the proof from a registration request. Returns `None` if the shutdown was unclean or the tagged field
-    /// is malformed.
+    /// is malformed or lists more than [`REPORTED_REPLICAS_MAX`] logs, which count as an unclean shutdown too.
     pub fn from_request(request: &BrokerRegistrationRequest) -> Option<Self> {
         let Some(field) = request.unknown_tagged_fields.get(&TAG) else {
             let broker_epoch = BrokerEpoch(request.previous_broker_epoch);
             return Some(Self { broker_epoch, corrupt_logs: Vec::new() })
                 .filter(|_| broker_epoch != BrokerEpoch::UNKNOWN);
         };
-        postcard::from_bytes(field).ok()
+        // The guard does not see this list, whose entries take 16 times more memory than the shortest encoding.
+        let ((_, logs), _) = postcard::take_from_bytes::<(BrokerEpoch, usize)>(field).ok()?;
+        (logs <= REPORTED_REPLICAS_MAX).then(|| postcard::from_bytes(field).ok())?
     }
 }
 
@@ -68,6 +71,15 @@ mod tests {
             assert_eq!(CleanShutdownProof::from_request(&request), Some(proof));
         }
         assert_eq!(CleanShutdownProof::from_request(&BrokerRegistrationRequest::default()), None);
+    }
+
+    #[test]
+    fn proof_is_ignored_when_it_lists_too_many_logs() {
+        for (logs, is_accepted) in [(REPORTED_REPLICAS_MAX, true), (REPORTED_REPLICAS_MAX + 1, false)] {
+            let corrupt_logs = vec![(String::new(), PartitionIndex(0)); logs];
+            let request = round_trip(&CleanShutdownProof { broker_epoch: BrokerEpoch(42), corrupt_logs });
+            assert_eq!(CleanShutdownProof::from_request(&request).is_some(), is_accepted);
+        }
     }
 
     #[test]
