@@ -22,7 +22,8 @@ impl Position {
     }
 }
 
-/// No chunk is empty, and two adjacent chunks hold more than `CHUNK_MAX / 2` items, which bounds the unused memory.
+/// No chunk is empty, two adjacent chunks hold more than `CHUNK_MAX / 2` items, and every vector is about half full or
+/// more. Callers that account for their memory rely on this.
 #[derive(Clone)]
 pub(crate) struct Chunks<T> {
     chunks: Vec<Vec<T>>,
@@ -136,6 +137,13 @@ impl<T> Chunks<T> {
         if self.chunks.len() == 1 && self.chunks[0].is_empty() {
             self.chunks = Vec::new();
         }
+        if let Some(shorter) = self.chunks.get_mut(chunk) {
+            release_unused(shorter);
+        }
+        if let Some(previous) = self.chunks.get_mut(chunk.wrapping_sub(1)) {
+            release_unused(previous);
+        }
+        release_unused(&mut self.chunks);
     }
 
     pub(crate) fn iter(&self) -> Items<'_, T> {
@@ -159,6 +167,17 @@ impl<T> Chunks<T> {
             [first, middle @ .., last] => (&first[start.index..], middle, &last[..end.index]),
         };
         Walk { front: front.iter(), middle: middle.iter(), back: back.iter() }
+    }
+}
+
+fn is_half_full<T>(items: &Vec<T>) -> bool {
+    items.capacity() <= 2 * items.len() + 4
+}
+
+/// Leaves room to grow, so that alternating changes do not each reallocate.
+fn release_unused<T>(items: &mut Vec<T>) {
+    if !is_half_full(items) {
+        items.shrink_to(items.len() + items.len() / 2);
     }
 }
 
@@ -201,6 +220,7 @@ impl<T> Chunks<T> {
     pub(crate) fn assert_invariants(&self) {
         let lengths: Vec<usize> = self.chunks.iter().map(Vec::len).collect();
         assert_eq!(lengths.iter().sum::<usize>(), self.len);
+        assert!(is_half_full(&self.chunks) && self.chunks.iter().all(is_half_full), "{lengths:?}");
         assert!(lengths.iter().all(|length| (1..=CHUNK_MAX).contains(length)), "{lengths:?}");
         assert!(lengths.windows(2).all(|pair| pair[0] + pair[1] > CHUNK_MAX / 2), "{lengths:?}");
     }
