@@ -51,7 +51,6 @@ pub fn main(program: &Program) -> ExitCode {
 
 fn run(program: &Program) -> Result<ExitCode, CliError> {
     check_no_mutant()?;
-    program.check_caller_version()?;
     let mut args = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();
     match kafka_tools::run(&name, args) {

@@ -76,9 +76,10 @@ impl Program {
     /// Returns the simulator's commands. A program without them replaces its process with `gregor-sim` instead.
     ///
     /// # Errors
-    /// `gregor-sim` is missing, or cannot be executed.
+    /// `gregor-sim` is missing, cannot be executed, or has another code version.
     pub(crate) fn require_simulator(&self) -> Result<&'static dyn SimulatorCommands, CliError> {
         self.prefer_simulator()?;
+        self.check_caller_version()?;
         let Some(simulator) = self.simulator else {
             let this = std::env::current_exe()?;
             return Err(CliError::usage(format!(
@@ -116,7 +117,7 @@ impl Program {
 
     /// Fails if a `gregor` from other source has started this program as its `gregor-sim`. The results would show
     /// nothing about that `gregor`.
-    pub(crate) fn check_caller_version(&self) -> Result<(), CliError> {
+    fn check_caller_version(&self) -> Result<(), CliError> {
         match std::env::var(CALLER_VERSION_VARIABLE) {
             Ok(caller) if self.simulator.is_some() && caller != self.code_version => Err(CliError::usage(format!(
                 "gregor has code version {caller}, but {PROGRAM} has {}: {REMEDY}, or run {PROGRAM} directly",

@@ -5,23 +5,11 @@
 
 #![allow(clippy::disallowed_methods, reason = "a build script runs on the build host")]
 
-use std::{error::Error, fs, hash::Hasher, path::Path};
+use std::{error::Error, fs, hash::Hasher};
 
-/// The files and directories that can change a simulated run, from the root of the workspace.
+/// The files and directories of the source code, from the root of the workspace.
 const INPUTS: &[&str] =
     &["Cargo.lock", "*/src", "crates/*/src", "crates/*/build.rs", "crates/protocol/messages", "scenarios"];
-
-/// The crates that only run on a real host.
-const NEVER_SIMULATED: &[&str] = &[
-    "crates/administration",
-    "crates/cli",
-    "crates/console",
-    "crates/gregor",
-    "crates/sim-cli",
-    "crates/simulator",
-    "crates/supervisor",
-    "crates/tidy",
-];
 
 /// Other files in those directories are snapshots, or left by an editor.
 const EXTENSIONS: &[&str] = &["json", "lock", "rs", "toml"];
@@ -31,7 +19,7 @@ const ROOT: &str = "../..";
 
 /// Sets `GREGOR_CODE_VERSION` for the package whose build script calls this.
 ///
-/// The version is eight hexadecimal digits: a digest of every file that can change a simulated run. A replay token
+/// The version is eight hexadecimal digits: a digest of the source code and the scenarios. A replay token
 /// carries it, and `gregor-sim` compares its own with that of the `gregor` that has started it.
 ///
 /// # Errors
@@ -41,10 +29,7 @@ pub fn emit() -> Result<(), Box<dyn Error>> {
     for pattern in INPUTS {
         let inputs = glob::glob(&format!("{ROOT}/{pattern}"))?.collect::<Result<Vec<_>, _>>()?;
         assert!(!inputs.is_empty(), "{pattern} matches nothing");
-        for input in inputs
-            .into_iter()
-            .filter(|input| !NEVER_SIMULATED.iter().any(|it| input.starts_with(Path::new(ROOT).join(it))))
-        {
+        for input in inputs {
             println!("cargo:rerun-if-changed={}", input.display());
             for file in glob::glob(&format!("{}/**/[!.]*", input.display()))?.chain([Ok(input)]) {
                 let file = file?;

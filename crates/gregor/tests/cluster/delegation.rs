@@ -48,6 +48,8 @@ fn simulator_rejects_caller_with_other_code_version() {
     let simulator = Path::new(PROGRAM).with_file_name("gregor-sim");
     let list = |version| run(Command::new(&simulator).args(["sim", "list"]).env("GREGOR_CALLER_CODE_VERSION", version));
     assert_eq!(list(env!("GREGOR_CODE_VERSION")).0, Some(0));
+    let completion = run(Command::new(&simulator).args(["completion", "bash"]).env("GREGOR_CALLER_CODE_VERSION", "0"));
+    assert_eq!(completion.0, Some(0), "{}", completion.2);
     let (code, _, error) = list("0");
     assert!(
         code == Some(2) && error.contains("gregor has code version 0") && error.contains("`make build`"),
