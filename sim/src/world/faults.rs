@@ -77,10 +77,12 @@ impl FaultTarget<'_> {
 
     /// Returns the second node of a fault between two nodes: `other`, or else the node with the next id.
     fn peer(&self, cluster: &SimCluster) -> i32 {
-        let next = || {
-            let nodes = cluster.nodes();
-            nodes.iter().copied().find(|id| *id > self.node).unwrap_or(nodes[0])
-        };
+        self.peer_among(&cluster.nodes())
+    }
+
+    /// Like [`Self::peer`], but takes the next id from `nodes`, which are in ascending order.
+    fn peer_among(&self, nodes: &[i32]) -> i32 {
+        let next = || *nodes.iter().find(|id| **id > self.node).or(nodes.first()).unwrap_or(&self.node);
         self.other.filter(|peer| *peer != self.node).unwrap_or_else(next)
     }
 
