@@ -1,6 +1,6 @@
 //! What a run reports about a user's service, which runs outside the simulation.
 
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 pub use scenario::external::{ExternalService, ServiceProgress, StartedFault};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -19,6 +19,10 @@ pub struct ServiceSummary {
     pub profile: ServiceProfile,
     /// The number of outputs that carry each id, by topic, without those that redelivery has added.
     pub counts: SortedMap<String, SortedMap<String, u32>>,
+    /// The longest time by which an output has followed the commit of its input, in seconds.
+    pub lateness_seconds: f64,
+    /// Whether it was still retrying when an outage ended.
+    pub has_outlasted_outage: bool,
     /// The time that the simulation has lost against the wall clock, in seconds.
     pub lag_seconds: f64,
     /// Why a search counts the run neither as passed nor as failed.
@@ -41,13 +45,15 @@ pub struct Paragraph {
     pub is_verbatim: bool,
 }
 
-/// The requests that a service has sent since the start of the timeline.
+/// The requests that a service has sent. Counts start with the timeline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceProfile {
-    /// The number of responses of each API that conditions count.
+    /// Every API that it has used, also while it started.
+    pub apis: SortedSet<String>,
+    /// The number of requests of each API that conditions count.
+    pub requests: SortedMap<String, u64>,
+    /// The same for responses. A Produce with `acks=0` has none, and a Fetch counts only if it returns input.
     pub responses: SortedMap<String, u64>,
-    /// The number of Produce requests, of which those with `acks=0` have no response.
-    pub produce_requests: u64,
     /// The first partition of each of the first Produce requests, such as `invoices-0`. It is empty for a request that
     /// has no output.
     pub produced_partitions: Vec<String>,

@@ -232,9 +232,12 @@ pub const ALL: &[FaultSpec] = &[
     )
     .without_duration()
     .of_service(),
-    fault("reject-request", Messages, "a service's next request has no effect, and gets the step's error")
-        .without_duration()
-        .of_service(),
+    fault(
+        "reject-request",
+        Messages,
+        "a service's next request gets the step's error; with `duration`, so do those that follow, until it exits",
+    )
+    .of_service(),
     fault("aborted-input", Cluster, "a transaction writes to a service's input topics, and is aborted")
         .without_duration()
         .of_service(),

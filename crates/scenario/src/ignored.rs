@@ -323,7 +323,7 @@ impl Workload {
             ["value" | "values" | "samples" | "id_field"] => is_input,
             ["key_field" | "lockstep"] => is_input && is(&[Produce]),
             ["command" | "output" | "ordered" | "no_retry_duplicates" | "waits_for_timeouts"]
-            | ["setup" | "effects" | "check" | "expected", ..] => is(&[Service]),
+            | ["setup" | "effects" | "check" | "expected" | "dead_letter", ..] => is(&[Service]),
             _ => true,
         };
         first_of([

@@ -30,6 +30,48 @@ pub enum OutputCounts {
     ById(#[schemars(with = "crate::schema::Table<u32>")] SortedMap<String, u32>),
 }
 
+impl OutputCounts {
+    /// Returns the number for the input with this id.
+    pub fn of(&self, id: &str) -> u32 {
+        match self {
+            Self::Each(count) => *count,
+            Self::ById(counts) => counts.get(id).copied().unwrap_or(0),
+        }
+    }
+}
+
+/// What an error says about the cluster. Before a service gets an injected error, gregor makes that true.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorClaim {
+    /// Nothing that lasts: the request has had no effect.
+    Nothing,
+    /// The group has gone on without the member.
+    MemberRemoved,
+    /// Another producer has taken over the transactional id, and the open transaction is aborted.
+    ProducerFenced,
+    /// The leader has appended the records.
+    Appended,
+    /// The log has other offsets or sequence numbers than the client assumes. No request makes that true.
+    Records,
+}
+
+impl ErrorClaim {
+    /// Returns the claim of an error, by its description in Kafka's `Errors.java`.
+    pub fn of(code: ErrorCode) -> Self {
+        match code.name() {
+            "UNKNOWN_MEMBER_ID"
+            | "ILLEGAL_GENERATION"
+            | "REBALANCE_IN_PROGRESS"
+            | "FENCED_MEMBER_EPOCH"
+            | "FENCED_INSTANCE_ID" => Self::MemberRemoved,
+            "PRODUCER_FENCED" | "INVALID_PRODUCER_EPOCH" => Self::ProducerFenced,
+            "NOT_ENOUGH_REPLICAS_AFTER_APPEND" => Self::Appended,
+            "OFFSET_OUT_OF_RANGE" | "DUPLICATE_SEQUENCE_NUMBER" => Self::Records,
+            _ => Self::Nothing,
+        }
+    }
+}
+
 impl TimelineStep {
     /// Returns the error of `reject-request`.
     pub fn error_code(&self) -> Option<ErrorCode> {
@@ -183,7 +225,10 @@ impl Scenario {
         if let Some(name) = service.output.iter().find(|name| self.removal_from(name).compacts) {
             return fail("output", &format!("compaction of '{name}' would look like loss: remove its cleanup.policy"));
         }
-        if service.output.is_empty() && service.effects.is_empty() && service.check.is_empty() {
+        if let Some(name) = service.dead_letter.iter().find(|name| !service.output.contains(name)) {
+            return fail("dead_letter", &format!("'{name}' is not among the service's outputs: add it to 'output'"));
+        }
+        if service.output == service.dead_letter && service.effects.is_empty() && service.check.is_empty() {
             return fail("kind", "nothing shows what the service does: write 'output', 'effects' or 'check'");
         }
         if service.ordered && service.output.is_empty() && service.effects.is_empty() {
@@ -251,6 +296,10 @@ impl Scenario {
                 fail("fault", "no instance would be left: raise 'clients', or write 'client-kill'")
             }
             "aborted-input" if service.topic.is_empty() => fail("fault", "the service has no input topic: remove it"),
+            "reject-request" if step.until.is_some() => fail("until", "an outage ends by time: write 'duration'"),
+            "reject-request" if step.error_code().map(ErrorClaim::of) == Some(ErrorClaim::Records) => {
+                fail("error", "this error is about records in the log, which would contradict it: write another")
+            }
             "reject-request" if step.error.is_none() && step.api_key() != Some(api::PRODUCE) => {
                 fail("fault", "name the error for this API, such as error = \"NOT_COORDINATOR\"")
             }
@@ -313,6 +362,8 @@ expected = { out = 1 }
             ("\"lose-response\"", "\"hold-requests\", node = 1", "only the service sends"),
             ("\"lose-response\"", "\"lose-response\", node = 1", "targets the service"),
             ("\"lose-response\"", "\"reject-request\", error = \"NOT_LEADER\"", "unknown error"),
+            ("\"lose-response\"", "\"reject-request\", error = \"OFFSET_OUT_OF_RANGE\"", "would contradict it"),
+            ("output = [\"out\"]", "output = [\"out\"]\ndead_letter = [\"in\"]", "add it to 'output'"),
             ("requests(Produce) has", "requests(EndTxn) has", "carry records"),
             ("kind = \"produce\"", "kind = \"group\"", "have only \"produce\" workloads"),
         ] {

@@ -106,8 +106,8 @@ impl Scenario {
             let mut step = written.parse();
             step.is_generated = self.generated.is_some();
             if let StepAction::Fault(fault) = step.action.clone() {
-                // A service's timeline must not wait for a fault without end.
-                if self.service().is_some() && !fault.spec.has_duration {
+                // A service's timeline must not wait for a fault without end. An outage counts from its first request.
+                if self.service().is_some() && (!fault.spec.has_duration || fault.spec.name == "reject-request") {
                     step.duration = Some(BRIEF);
                 }
                 if self.strikes_service(written) {

@@ -68,7 +68,8 @@ pub struct TimelineStep {
     /// For a fault of a service's messages: the topic that they must concern. The default is any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
-    /// For `reject-request`: the name of the error. For Produce, the default is `NOT_ENOUGH_REPLICAS`.
+    /// For `reject-request`: the name of the error. For Produce, the default is `NOT_ENOUGH_REPLICAS`. gregor makes true
+    /// what the error says: `UNKNOWN_MEMBER_ID` removes the member, and `PRODUCER_FENCED` fences the producer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The delay of a link, of messages or of a slow disk's flushes, or each node's downtime in a rolling restart, such as

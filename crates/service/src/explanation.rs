@@ -7,10 +7,11 @@ use crate::{
     journal::{EntryKind, Journal},
     oracle::{Breach, Comparison, Mismatch, Observation, inputs_in},
 };
+use causes::Cause;
 use collections::SortedSet;
-use history::outcomes::OutcomeName;
+use history::outcomes::{Fate, OutcomeName, Tally};
 use protocol::wording::{counted_as, plural};
-use scenario::EFFECTS;
+use scenario::{EFFECTS, Workload};
 use sim::{external::Paragraph, run::Finding};
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ const LINE_CHARS_MAX: usize = 300;
 
 /// What a run has shown.
 pub struct Evidence<'a> {
+    pub service: &'a Workload,
     pub journal: &'a Journal,
     pub observation: &'a Observation,
     pub comparison: &'a Comparison,
@@ -47,7 +49,8 @@ fn listed<'a>(ids: impl IntoIterator<Item = &'a String>) -> String {
     }
 }
 
-fn place(topic: &str) -> String {
+/// Names the place of an output in a sentence.
+pub fn place(topic: &str) -> String {
     if topic == EFFECTS { "the effects".into() } else { format!("'{topic}'") }
 }
 
@@ -74,15 +77,15 @@ impl Evidence<'_> {
         at.saturating_sub(self.began_at).as_secs_f64()
     }
 
-    pub fn explain(&self, breach: Breach) -> Explanation {
+    pub fn explain(&self, breach: Breach, inputs: &Tally) -> Explanation {
         let (what, records, id) = self.describe(breach);
         let faults = self.journal.entries.iter().filter_map(|entry| match &entry.what {
             EntryKind::Fault(description) => Some(format!("{description} at {:.2} s", self.seconds(entry.at))),
             _ => None,
         });
         let faults: Vec<String> = faults.collect();
-        let cause = self.cause(breach, id);
-        let mut paragraphs = vec![prose("Records", &records)];
+        let Cause { text: cause, cure } = self.cause(breach, id);
+        let mut paragraphs = vec![prose("Records", &records), prose("Grounds", self.grounds(breach, inputs))];
         paragraphs.push(match faults[..] {
             [] => prose("Fault", "None."),
             [_] => prose("Fault", faults.concat() + "."),
@@ -90,10 +93,33 @@ impl Evidence<'_> {
         });
         paragraphs.push(Paragraph { heading: "Requests".into(), lines: self.listing(id), is_verbatim: true });
         paragraphs.push(prose("Likely cause", &cause));
+        paragraphs.extend(cure.map(|cure| prose("Cure", cure)));
         if let Some((_, output)) = self.observation.tool_failure.as_ref().filter(|_| breach == Breach::Check) {
             paragraphs.extend(output_paragraph("Command output".into(), output));
         }
         Explanation { what, paragraphs, finding: id.and_then(|id| self.finding(breach, id, (records, cause))) }
+    }
+
+    /// Says what became of the inputs, and why a missing output is taken to be missing for good.
+    fn grounds(&self, breach: Breach, inputs: &Tally) -> String {
+        let name = |fate: &Fate| match fate {
+            Fate::Processed => "processed",
+            Fate::Filtered => "filtered",
+            Fate::DeadLettered => "in a dead-letter topic",
+            Fate::Lost => "lost",
+            Fate::Unread => "unfinished",
+            _ => "without a result",
+        };
+        let fates = inputs.fates.iter().map(|(fate, count)| format!("{count} {}", name(fate)));
+        let text = format!("{}: {}.", counted_as(inputs.total, "input", "inputs"), Vec::from_iter(fates).join(", "));
+        let quiet = self.now.saturating_sub(self.journal.active_at).as_secs();
+        match breach {
+            Breach::Lost | Breach::Check => format!(
+                "{text} The service had moved on, and then did nothing for {quiet} s. If it can take longer, raise \
+                 --settles-within."
+            ),
+            _ => text,
+        }
     }
 
     /// Returns the failure as a clause, the affected records as a sentence, and the id of the first of them.
@@ -140,7 +166,7 @@ impl Evidence<'_> {
     }
 
     fn redelivered(&self) -> Vec<&String> {
-        self.journal.deliveries.iter().filter(|(_, (_, count))| *count > 1).map(|(id, _)| id).collect()
+        self.journal.deliveries.keys().filter(|id| self.journal.chances(id) > 1).collect()
     }
 
     fn describe_stall(&self) -> (String, String, Option<&str>) {

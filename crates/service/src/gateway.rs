@@ -11,8 +11,11 @@ use runtime::{
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, fmt, io, sync::mpsc as blocking, time::Duration};
 
-/// The most that the gateway delays a request. Each tick costs two context switches.
+/// The most that the gateway delays a request of a busy service. Each tick costs two context switches.
 const TICK: Duration = Duration::from_millis(2);
+/// A service that has been silent for this many ticks is asked at every second one, and so on, up to [`STRIDE_MAX`].
+const SILENT_TICKS: u32 = 4;
+const STRIDE_MAX: u32 = 12;
 /// A simulation that is further behind does not catch up, or its timeouts would expire before the service could react.
 const CATCH_UP_MAX: Duration = Duration::from_millis(20);
 
@@ -144,12 +147,16 @@ impl EventSource {
 
     /// Passes the events into the simulation until it ends. Before this starts, virtual time runs at full speed.
     pub async fn pump(mut self, inside: mpsc::UnboundedSender<HostEvent>) {
-        let began_at = time::now();
-        for tick in 0.. {
+        let (began_at, mut tick, mut last_event) = (time::now(), 0, 0);
+        loop {
             time::sleep_until(began_at + TICK * tick).await;
-            if self.at(tick).into_iter().any(|event| inside.send(event).is_err()) {
-                return;
+            for event in self.at(tick) {
+                last_event = tick;
+                if inside.send(event).is_err() {
+                    return;
+                }
             }
+            tick += STRIDE_MAX.min(1 + (tick - last_event) / SILENT_TICKS);
         }
     }
 }

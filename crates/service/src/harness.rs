@@ -76,6 +76,8 @@ struct State {
     holds: Vec<Hold>,
     armed: Vec<ArmedFault>,
     last_fault: usize,
+    /// The processes that have had a permanent error, after which they may stop working.
+    may_stop: Vec<Process>,
     /// When the service sent its requests, oldest first. The reference is dead once a request or its connection has ended.
     requests: Vec<(Duration, Weak<()>)>,
     /// The aborted transactions that the timeline has asked for, and that are not written yet.
@@ -190,6 +192,8 @@ impl ExternalService for Harness {
     fn begin(&self) {
         self.0.update(|state| {
             state.began_at = Some(now());
+            let started_at = state.journal.entries.first().map_or(now(), |entry| entry.at);
+            state.journal.grace = now() - started_at;
             state.journal.progress(now());
         });
     }

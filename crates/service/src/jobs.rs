@@ -1,9 +1,10 @@
 //! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
 
-use crate::Recording;
+use crate::{Recording, oracle};
 use collections::SortedSet;
+use protocol::wording::counted;
 use runtime::{disk::Disk, task::block_on_real};
-use scenario::{Scenario, Variant};
+use scenario::{Scenario, TimeSpan, Variant};
 use sim::{
     batch::{BatchError, folder},
     external::{ServiceSummary, UNUSABLE},
@@ -28,12 +29,27 @@ pub fn without_faults(scenario: &Scenario) -> Scenario {
     scenario
 }
 
-/// Makes a scenario expect the outputs of a run without faults, unless it states its own.
-pub fn expect_outputs_of(scenario: &mut Scenario, measured: &RunOutcome) {
-    let expected = measured.service.as_ref().map(|summary| crate::expected_outputs(scenario, &summary.counts));
-    if let Some(service) = scenario.service_mut().filter(|service| service.expected.is_none()) {
-        service.expected = expected;
+/// Makes a scenario expect the outputs of a run without faults, and wait for them as long as they may take. If it states
+/// its own outputs and that run has others, the run fails.
+pub fn expect_outputs_of(scenario: &mut Scenario, measured: &mut RunOutcome) {
+    let Some(summary) = measured.service.as_ref().filter(|_| measured.failure.is_none()) else { return };
+    // Twice as long, because a periodic job may have come early.
+    let window = TimeSpan::millis(1_000 * (2.0 * summary.lateness_seconds).ceil() as u64);
+    if window.0 > oracle::SETTLES_WITHIN {
+        scenario.expect.settles_within = scenario.expect.settles_within.max(Some(window));
     }
+    let (outputs, stated) = (oracle::expected_outputs(scenario, &summary.counts), scenario.service_mut());
+    let stated = stated.expect("the scenario has a service").expected.get_or_insert(outputs).clone();
+    if let Some((topic, id, expected, actual)) = oracle::first_difference(scenario, &stated, &summary.counts) {
+        let (outputs, place) = (counted(actual, "output"), crate::place(&topic));
+        let what =
+            format!("without any fault, {id} has {outputs} in {place}, and 'expected' says {expected}: correct one");
+        measured.failure = Some(unusable(what));
+    }
+}
+
+pub(crate) fn unusable(what: String) -> RunFailure {
+    RunFailure { kind: FailureKind::Scenario, name: UNUSABLE.into(), what, ..RunFailure::default() }
 }
 
 /// Turns the failure of a run without faults into the reason why the service cannot be tested.
@@ -71,12 +87,16 @@ pub fn run_here(
             blame_baseline(&mut measured);
             return Ok(measured);
         }
-        expect_outputs_of(scenario, &measured);
+        expect_outputs_of(scenario, &mut measured);
         warnings.extend(measured.service.and_then(|summary| describe_filtering(scenario, &summary)));
     }
     let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed))?;
-    let omitted: SortedSet<_> = outcome.omitted_steps.iter().map(|step| step.split(" (").next()).collect();
-    let is_inconclusive = outcome.failure.is_none() && (1..=omitted.len()).contains(&scenario.timeline.len());
+    let omitted = outcome.omitted_steps.iter().filter(|step| step.contains(") did not happen"));
+    let omitted: SortedSet<_> = omitted.map(|step| step.split(" (").next()).collect();
+    // The further steps of a planned run only prepare its first.
+    let is_first_omitted = scenario.generated.is_none() && omitted.contains(&Some("step 1"));
+    let is_all_omitted = (1..=omitted.len()).contains(&scenario.timeline.len());
+    let is_inconclusive = outcome.failure.is_none() && (is_first_omitted || is_all_omitted);
     let summary = outcome.service.get_or_insert_default();
     summary.inconclusive = is_inconclusive.then(|| "the fault never fired".into());
     summary.warnings.append(&mut warnings);

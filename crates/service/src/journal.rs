@@ -11,7 +11,7 @@ use collections::{SortedMap, SortedSet};
 use protocol::{
     api::{self, Api},
     error_code::ErrorCode,
-    ids::PartitionIndex,
+    ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence},
     record_batch::RecordHeader,
 };
 use std::{sync::Arc, time::Duration};
@@ -20,6 +20,8 @@ use std::{sync::Arc, time::Duration};
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(2);
 /// How long the timeline waits for an instance without partitions. A cooperative rebalance takes two heartbeats.
 const FIRST_ASSIGNMENT_WAIT: Duration = Duration::from_secs(8);
+/// Each sample reads the whole journal.
+const LATENESS_SAMPLES: usize = 100;
 
 /// One start of an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,8 +45,14 @@ pub enum EntryKind {
     Fault(String),
     /// Something else that the harness has done.
     Note(String),
-    /// The process has fetched a partition for the first time.
-    FetchesFrom(PartitionName, i64),
+    /// A fault has met a message of this API, with this effect: `is delayed`.
+    Hit(&'static Api, String),
+    /// The process has begun to fetch a partition, or has gone back below the committed offset.
+    FetchesFrom {
+        tp: PartitionName,
+        offset: i64,
+        committed: i64,
+    },
     Exchange(Exchange),
 }
 
@@ -57,6 +65,8 @@ pub struct Exchange {
     pub fate: Fate,
     /// The first error in the response.
     pub error: Option<ErrorCode>,
+    /// Whether a fault has met the request or its response.
+    pub is_hit: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,9 +110,21 @@ pub struct Part {
     /// The offset to commit, or the one after the fetched records.
     pub offset: i64,
     pub error: Option<ErrorCode>,
+    /// What a broker recognizes the retry of an idempotent write by.
+    pub sequence: Option<(ProducerId, ProducerEpoch, Sequence)>,
+}
+
+impl Part {
+    pub fn new(tp: PartitionName, ids: Vec<String>, offset: i64) -> Self {
+        Self { tp, ids, offset, error: None, sequence: None }
+    }
 }
 
 impl Exchange {
+    pub fn new(api: &'static Api, kind: ExchangeKind, parts: Vec<Part>) -> Self {
+        Self { api, parts, kind, fate: Fate::Held, error: None, is_hit: false }
+    }
+
     pub fn part_with(&self, id: &str) -> Option<&Part> {
         self.parts.iter().find(|part| part.ids.iter().any(|own| own == id))
     }
@@ -137,8 +159,8 @@ pub struct InstanceStatus {
     /// Whether it has fetched input since it last joined its group.
     pub has_fetched: bool,
     pub joined_at: Option<Duration>,
-    /// The partitions that this incarnation has ever fetched.
-    fetched: SortedSet<PartitionName>,
+    /// The partitions that this incarnation has ever fetched, and whether it has since it last joined its group.
+    fetched: SortedMap<PartitionName, bool>,
 }
 
 /// How far the service has got in one partition of its input.
@@ -146,8 +168,9 @@ pub struct InstanceStatus {
 pub struct PartitionProgress {
     /// The offset after the last committed input.
     pub end: i64,
-    pub committed: i64,
-    /// Where the latest process to take the partition has started to fetch.
+    /// The committed offset of each group that reads the partition, and the process that has last used the group.
+    groups: SortedMap<String, (i64, Process)>,
+    /// The lowest offset that has been fetched since the latest process took the partition.
     resumed_at: i64,
     /// The instance that fetches the partition, and the offset after what it has received.
     pub position: Option<(usize, i64)>,
@@ -156,18 +179,28 @@ pub struct PartitionProgress {
 }
 
 impl PartitionProgress {
-    /// Returns the offset below which the service will not process input again.
+    /// Returns the offset that all groups have committed. Nothing shows which of them an output depends on.
+    pub fn committed(&self) -> i64 {
+        self.groups.values().map(|(offset, _)| *offset).min().unwrap_or(0)
+    }
+
+    pub fn committed_by(&self, group: &str) -> i64 {
+        self.groups.get(group).map_or(0, |(offset, _)| *offset)
+    }
+
+    /// Returns the offset below which the service will not process input again. A Fetch names no group, so it shows that
+    /// only if there is no second one.
     pub fn passed(&self) -> i64 {
-        self.committed.max(self.resumed_at)
+        self.committed().max(if self.groups.len() > 1 { 0 } else { self.resumed_at })
     }
 
     /// Returns whether an offset is passed, or is the last and has been committed as itself instead of plus one.
     pub fn has_nearly_passed(&self, offset: i64) -> bool {
-        offset < self.passed() || (offset == self.end - 1 && offset == self.committed)
+        offset < self.passed() || (offset == self.end - 1 && offset == self.committed())
     }
 
     pub fn is_delivered(&self) -> bool {
-        self.position.map_or(self.committed, |(_, offset)| offset) >= self.end
+        self.position.map_or(self.committed(), |(_, offset)| offset) >= self.end
     }
 }
 
@@ -190,6 +223,12 @@ pub struct Journal {
     pub progressed_at: Duration,
     /// Whether a request has had no response for [`crate::oracle::OVERDUE_AFTER`].
     pub had_overdue_request: bool,
+    /// The time for which faults have excused the service from progress: that of its start, and of an outage.
+    pub grace: Duration,
+    /// Whether it has fetched its input with `read_uncommitted`.
+    pub reads_uncommitted: bool,
+    /// When its effects, or the result of its check, were last seen to change.
+    pub effects_changed_at: Option<Duration>,
 }
 
 impl Journal {
@@ -241,6 +280,7 @@ impl Journal {
     pub fn release(&mut self, instance: usize) {
         let status = self.instance(instance);
         (status.has_fetched, status.joined_at) = (false, None);
+        status.fetched.values_mut().for_each(|is_current| *is_current = false);
         for partition in self.partitions.values_mut() {
             partition.position.take_if(|(owner, _)| *owner == instance);
         }
@@ -270,19 +310,18 @@ impl Journal {
             return;
         }
         let status = self.instance(process.instance);
-        let is_first = status.fetched.insert(tp.clone());
+        let earlier = status.fetched.insert(tp.clone(), true);
         status.has_fetched = true;
         let partition = self.partitions.get_mut(tp).expect("checked above");
-        partition.position = Some((process.instance, offset));
-        if is_first {
-            partition.resumed_at = offset;
-        }
+        let (position, committed) = (partition.position.replace((process.instance, offset)), partition.committed());
+        let rewinds = offset < committed && position.is_some_and(|(_, position)| position >= committed);
+        partition.resumed_at = if earlier.is_none() { offset } else { partition.resumed_at.min(offset) };
         if offset > partition.furthest.0 {
             partition.furthest.0 = offset;
             self.progress(at);
         }
-        if is_first {
-            self.add(at, process, EntryKind::FetchesFrom(tp.clone(), offset));
+        if earlier != Some(true) || rewinds {
+            self.add(at, process, EntryKind::FetchesFrom { tp: tp.clone(), offset, committed });
         }
     }
 
@@ -308,18 +347,43 @@ impl Journal {
     }
 
     pub fn has_committed(&self) -> bool {
-        self.partitions.values().any(|partition| partition.committed > 0)
+        self.partitions.values().any(|partition| partition.committed() > 0)
     }
 
     pub fn has_had_fault(&self) -> bool {
         self.entries.iter().any(|entry| matches!(entry.what, EntryKind::Fault(_)))
     }
 
-    pub fn commit(&mut self, at: Duration, tp: &PartitionName, offset: i64) {
+    /// Records that a fault has met a message, which has this entry if it concerns the input.
+    pub fn hit(&mut self, at: Duration, process: Process, (api, entry): (&'static Api, Option<usize>), effect: String) {
+        entry.and_then(|entry| self.exchange_mut(entry)).into_iter().for_each(|exchange| exchange.is_hit = true);
+        self.add(at, process, EntryKind::Hit(api, effect));
+    }
+
+    /// Records that a process reads a partition for a group. A new group replaces those of dead processes, because a
+    /// service may make up a group at each start.
+    pub fn use_group(&mut self, process: Process, group: &str, tp: &PartitionName) {
+        let Some(mut groups) = self.partitions.get(tp).map(|partition| partition.groups.clone()) else { return };
+        if !groups.contains_key(group) {
+            groups.retain(|_, (_, user)| self.is_alive(*user));
+        }
+        groups.entry(group.to_owned()).or_insert((0, process)).1 = process;
+        self.partitions.get_mut(tp).expect("checked above").groups = groups;
+    }
+
+    /// Leaves out the groups that have never committed, if another has. Returns whether there were any.
+    pub fn forget_groups_without_commits(&mut self) -> bool {
+        let is_mixed = |it: &&mut PartitionProgress| it.committed() == 0 && it.furthest.1 > 0 && it.groups.len() > 1;
+        let mixed = self.partitions.values_mut().filter(is_mixed);
+        mixed.map(|partition| partition.groups.retain(|_, (offset, _)| *offset > 0)).count() > 0
+    }
+
+    pub fn commit(&mut self, at: Duration, process: Process, group: &str, Part { tp, offset, .. }: &Part) {
+        self.use_group(process, group, tp);
         let Some(partition) = self.partitions.get_mut(tp) else { return };
-        partition.committed = offset;
-        if offset > partition.furthest.1 {
-            partition.furthest.1 = offset;
+        partition.groups.insert(group.to_owned(), (*offset, process));
+        if *offset > partition.furthest.1 {
+            partition.furthest.1 = *offset;
             self.progress(at);
         }
     }
@@ -328,7 +392,11 @@ impl Journal {
     pub fn chances(&self, id: &str) -> u32 {
         match self.partitions.is_empty() {
             true => self.instances.values().map(|status| status.incarnation).sum(),
-            false => self.deliveries.get(id).map_or(0, |(_, count)| *count),
+            false => self.deliveries.get(id).map_or(0, |(_, count)| {
+                // Each further group has a delivery of its own.
+                let groups = self.written.get(id).map_or(1, |input| self.partitions[&input.tp()].groups.len() as u32);
+                count.saturating_sub(groups.saturating_sub(1)).max(1)
+            }),
         }
     }
 
@@ -359,7 +427,9 @@ impl Journal {
 
     /// Returns whether the input can start: the service fetches each of its partitions, and no rebalance is due.
     pub fn is_ready(&self, now: Duration) -> bool {
+        let has_second_group = self.partitions.values().any(|partition| partition.groups.len() > 1);
         self.is_each_instance_at_work(now, FIRST_ASSIGNMENT_WAIT)
+            && (!has_second_group || now >= self.active_at + ASSIGNMENT_WAIT)
             && self.partitions.values().all(|it| it.position.is_some())
     }
 
@@ -386,9 +456,43 @@ impl Journal {
         writes.filter_map(move |(entry, exchange)| Some((entry, exchange, exchange.part_with(id)?)))
     }
 
-    /// Returns whether a running process has failed to write an output, and so may be waiting to try again.
-    pub fn may_retry(&self, id: &str) -> bool {
-        let last = self.writes_of(id).next_back();
-        last.is_some_and(|(entry, exchange, part)| self.is_alive(entry.process) && !exchange.has_accepted(part))
+    /// Returns the first commit that has passed an input. One without a response may have taken effect too.
+    pub fn commit_of(&self, id: &str) -> Option<&Entry> {
+        let input = self.written.get(id)?;
+        let passes = |part: &Part| part.tp == input.tp() && part.offset > input.offset && part.error.is_none();
+        let commits = |it: &Exchange| matches!(it.kind, ExchangeKind::Offsets { .. }) && it.fate != Fate::Held;
+        self.exchanges().find(|(_, it)| commits(it) && it.parts.iter().any(passes)).map(|(entry, _)| entry)
+    }
+
+    /// Returns the longest time by which an output or an effect has followed the commit of its input.
+    pub fn lateness(&self, outputs: &[String]) -> Duration {
+        let of_input = |id: &String| {
+            let mut writes = self.writes_of(id).filter(|(.., part)| outputs.iter().any(|it| **it == *part.tp.topic));
+            Some(writes.next_back()?.0.at.saturating_sub(self.commit_of(id)?.at))
+        };
+        let last_commit = self.ids.last().and_then(|id| self.commit_of(id));
+        let of_effects = self.effects_changed_at.zip(last_commit).map(|(at, commit)| at.saturating_sub(commit.at));
+        let sample = self.ids.iter().step_by(self.ids.len() / LATENESS_SAMPLES + 1);
+        sample.filter_map(of_input).chain(of_effects).max().unwrap_or_default()
+    }
+
+    /// Returns whether a running process has met a fault or an error, after which it may be backing off.
+    pub fn may_back_off(&self) -> bool {
+        self.entries.iter().filter(|entry| self.is_alive(entry.process)).any(|entry| match &entry.what {
+            EntryKind::Hit(..) => true,
+            EntryKind::Exchange(it) => it.api.key == api::PRODUCE && (it.error.is_some() || it.fate != Fate::Delivered),
+            _ => false,
+        })
+    }
+
+    /// Returns the time from the first to the last write of an id, if that has failed. A backoff that doubles is no longer.
+    pub fn retried_for(&self, id: &str) -> Duration {
+        let mut writes = self.writes_of(id).filter(|(entry, ..)| self.is_alive(entry.process));
+        match (writes.next(), writes.next_back()) {
+            (Some((first, ..)), Some((last, exchange, part))) if !exchange.has_accepted(part) => {
+                last.at.saturating_sub(first.at)
+            }
+            _ => Duration::ZERO,
+        }
     }
 }

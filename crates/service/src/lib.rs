@@ -28,9 +28,10 @@ pub mod search;
 pub mod shrink;
 pub mod sweep;
 
+pub use explanation::place;
 pub use gateway::Recording;
 pub use harness::Harness;
 pub use host::{Host, HostLink};
 pub use input::is_made_up;
-pub use oracle::expected_outputs;
+pub use oracle::{PATIENCE, SETTLES_WITHIN};
 pub use run::{attach_output, replay, run_live, with_short_waits};

@@ -71,11 +71,11 @@ impl<'a> Minimization<'a> {
     ) -> Result<Option<Self>, MinimizationError> {
         let runner = ServiceRunner::new("candidate").map_err(MinimizationError::Batch)?;
         on_progress("running the service without faults".into());
-        let measured = run(&runner, &without_faults(&scenario)).await?;
+        let mut measured = run(&runner, &without_faults(&scenario)).await?;
+        expect_outputs_of(&mut scenario, &mut measured);
         if measured.failure.is_some() {
             return Err(MinimizationError::FailsWithoutFaults(Box::new(measured)));
         }
-        expect_outputs_of(&mut scenario, &measured);
         let mut failure = known;
         for attempt in 0..RATE_RUNS {
             if failure.is_none() && (attempt == 0 || time::now() < deadline) {

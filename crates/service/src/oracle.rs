@@ -1,24 +1,25 @@
 //! Pure. Compares a service's output with its input, and decides how long a verdict must wait.
 //!
-//! A service may commit before it writes, or write long before it commits, so nothing shows that it has finished. A
-//! verdict therefore waits until the service has been quiet for a time that depends on what is at stake.
+//! A service may commit before it writes, or write long before it commits, so nothing shows that it has finished. One
+//! rule ends a run: no later output could change the verdict, or the service has been quiet for as long as an output may
+//! take. The run without faults waits longest, and measures that time for the others.
 
-use crate::{input, journal::Journal};
+use crate::{
+    input,
+    journal::{Journal, WrittenInput},
+};
 use collections::{SortedMap, SortedSet};
-use history::outcomes::{OutcomeName, Outcomes};
-use scenario::{OutputCounts, Scenario};
+use history::outcomes::{Fate, OutcomeName, Outcomes, Tally};
+use scenario::{OutputCounts, Scenario, Workload};
 use std::time::Duration;
 
-/// How long a service that has committed everything, and whose output is complete, may still add to it.
-pub const QUIET_WHEN_COMPLETE: Duration = Duration::from_millis(250);
-/// The same while input is uncommitted, which it may be processing again.
-const QUIET_WHEN_UNCOMMITTED: Duration = Duration::from_millis(1_500);
-/// Longer than the default `auto.commit.interval.ms`, so that a run without faults sees the commits.
-const QUIET_WHEN_MEASURING: Duration = Duration::from_secs(6);
-/// How long an output may be missing although its input is committed.
-const QUIET_WHEN_MISSING: Duration = Duration::from_secs(3);
-/// The same if the service may retry a write. It exceeds librdkafka's `reconnect.backoff.max.ms`.
-const QUIET_WHEN_RETRYING: Duration = Duration::from_secs(12);
+/// How long a service must be quiet if no later output could change the verdict.
+pub const QUIET_MIN: Duration = Duration::from_millis(250);
+/// How long an output may follow the last request about the input, unless `settles_within` says otherwise.
+pub const SETTLES_WITHIN: Duration = Duration::from_secs(3);
+/// The least such time for a run without faults, and after an error. It exceeds the defaults of `auto.commit.interval.ms`
+/// and of librdkafka's `reconnect.backoff.max.ms`.
+pub const PATIENCE: Duration = Duration::from_secs(12);
 /// Longer than the default `commit.interval.ms` of Kafka Streams.
 const STALL_TIMEOUT: Duration = Duration::from_secs(35);
 /// A request that has waited this long is no ordinary long poll.
@@ -78,7 +79,7 @@ pub struct Comparison {
     pub lost: Vec<Mismatch>,
     /// Outputs that are missing, but whose input the service has not passed.
     pub unprocessed: Vec<Mismatch>,
-    /// Outputs that are missing, but whose input has one in a topic where none is expected, such as a dead letter.
+    /// Outputs that are missing, but whose input has gone to a dead-letter topic instead.
     pub diverted: Vec<Mismatch>,
     pub duplicated: Vec<Mismatch>,
     /// The duplicates that redelivery does not explain.
@@ -125,6 +126,23 @@ pub fn expected_outputs(scenario: &Scenario, counts: &CountsByTopic) -> SortedMa
     counts.iter().map(|(topic, counts)| (topic.clone(), condensed(counts))).collect()
 }
 
+/// Returns the first topic and id whose count is not the expected one, with the expected and the actual count.
+pub fn first_difference(
+    scenario: &Scenario,
+    expected: &SortedMap<String, OutputCounts>,
+    counts: &CountsByTopic,
+) -> Option<(String, String, u32, u32)> {
+    expected.iter().find_map(|(topic, expected)| {
+        let (counts, listed) =
+            (counts.get(topic)?, if let OutputCounts::ById(all) = expected { Some(all) } else { None });
+        let others = counts.keys().chain(listed.into_iter().flat_map(SortedMap::keys)).cloned();
+        (1..=scenario.input_count() as u32).map(input::id).chain(others).find_map(|id| {
+            let (expected, actual) = (expected.of(&id), counts.get(&id).copied().unwrap_or(0));
+            (expected != actual).then(|| (topic.clone(), id, expected, actual))
+        })
+    })
+}
+
 /// Returns the number of different inputs among mismatches.
 pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
     mismatches.iter().map(|mismatch| &mismatch.id).collect::<SortedSet<_>>().len()
@@ -133,7 +151,7 @@ pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
 /// Returns how long a service may make no progress. The timeouts that it has to wait for are added.
 pub fn stall_timeout(scenario: &Scenario, journal: &Journal) -> Duration {
     let waits = scenario.service().is_some_and(|service| service.waits_for_timeouts);
-    let limit = STALL_TIMEOUT.max(scenario.expect.settles_within.unwrap_or_default().0);
+    let limit = STALL_TIMEOUT.max(scenario.expect.settles_within.unwrap_or_default().0) + journal.grace;
     let timeouts = [(waits, TIMEOUTS_OF_DEAD_PROCESS), (journal.had_overdue_request, CLIENT_REQUEST_TIMEOUT)];
     limit + timeouts.into_iter().filter_map(|(applies, timeout)| applies.then_some(timeout)).sum::<Duration>()
 }
@@ -155,10 +173,10 @@ impl Comparison {
         }
         let is_known = |topic: &String| topic != scenario::EFFECTS || !observation.are_effects_unknown;
         for (topic, expected) in service.expected.iter().flatten().filter(|(topic, _)| is_known(topic)) {
-            comparison.compare_counts(journal, (topic, expected), observation.is_partial);
+            comparison.compare_counts((service, journal), (topic, expected), observation.is_partial);
         }
         if let Some(expected) = &service.expected {
-            comparison.find_diverted(expected);
+            comparison.find_diverted(&service.dead_letter, expected);
         } else {
             comparison.find_unprocessed_tail(journal);
         }
@@ -170,7 +188,12 @@ impl Comparison {
         comparison
     }
 
-    fn compare_counts(&mut self, journal: &Journal, (topic, expected): (&String, &OutputCounts), is_partial: bool) {
+    fn compare_counts(
+        &mut self,
+        (service, journal): (&Workload, &Journal),
+        (topic, expected): (&String, &OutputCounts),
+        is_partial: bool,
+    ) {
         let expected = match expected {
             OutputCounts::Each(count) => journal.ids.iter().map(|id| (id.clone(), *count)).collect(),
             OutputCounts::ById(counts) => counts.clone(),
@@ -179,28 +202,23 @@ impl Comparison {
         for id in expected.keys().chain(actual.keys()).collect::<SortedSet<_>>() {
             let [expected, actual] = [&expected, &actual].map(|counts| counts.get(id).copied().unwrap_or(0));
             let mismatch = Mismatch { id: id.clone(), topic: topic.clone(), expected, actual };
+            let allowed = expected.max(service.dead_letter.contains(topic).into());
             if actual < expected && journal.has_passed(id) && !is_partial {
                 self.lost.push(mismatch);
             } else if actual < expected {
                 self.unprocessed.push(mismatch);
-            } else if actual > expected.max(1) {
-                // An output that the run without faults has not shown, such as a dead letter, counts from its second copy.
+            } else if actual > allowed {
+                let mismatch = Mismatch { expected: allowed, ..mismatch };
                 self.retried.extend((actual > expected.max(1) * journal.chances(id)).then(|| mismatch.clone()));
                 self.duplicated.push(mismatch);
             }
         }
     }
 
-    fn find_diverted(&mut self, expected: &SortedMap<String, OutputCounts>) {
-        let is_unexpected = |topic: &String, id: &String| match expected.get(topic) {
-            Some(OutputCounts::Each(count)) => *count == 0,
-            Some(OutputCounts::ById(counts)) => counts.get(id).is_none_or(|count| *count == 0),
-            None => false,
-        };
-        let is_diverted = |missing: &mut Mismatch| {
-            self.counts
-                .iter()
-                .any(|(topic, counts)| counts.contains_key(&missing.id) && is_unexpected(topic, &missing.id))
+    fn find_diverted(&mut self, dead_letter: &[String], expected: &SortedMap<String, OutputCounts>) {
+        let is_diverted = |Mismatch { id, .. }: &mut Mismatch| {
+            let has_it = |topic: &&String| self.counts[*topic].contains_key(id);
+            dead_letter.iter().filter(has_it).any(|topic| expected[topic].of(id) == 0)
         };
         self.diverted =
             self.lost.extract_if(.., is_diverted).chain(self.unprocessed.extract_if(.., is_diverted)).collect();
@@ -244,12 +262,36 @@ impl Comparison {
         repeated
     }
 
+    /// Returns the fate of each input, or of each record that the service has made up.
+    pub fn fates(&self, journal: &Journal, observation: &Observation) -> Tally {
+        let ids = |all: &[Mismatch]| all.iter().map(|mismatch| mismatch.id.clone()).collect::<SortedSet<_>>();
+        let [lost, unprocessed, diverted] = [&self.lost, &self.unprocessed, &self.diverted].map(|all| ids(all));
+        let (mut tally, has_ids) = (Tally::default(), !self.counts.is_empty());
+        let made_up = self.counts.values().flat_map(SortedMap::keys).chain(&lost).filter(|id| input::is_made_up(id));
+        let made_up: SortedSet<&String> = made_up.collect();
+        for id in if made_up.is_empty() { journal.ids.iter().collect() } else { made_up } {
+            let has_output = self.counts.values().any(|counts| counts.contains_key(id));
+            let was_received = journal.chances(id) > 0 || journal.has_passed(id);
+            let evidence = [
+                (lost.contains(id), Fate::Lost),
+                (unprocessed.contains(id) || !was_received, Fate::Unread),
+                (diverted.contains(id), Fate::DeadLettered),
+                (has_output, Fate::Processed),
+                (observation.tool_failure.is_some(), Fate::WithoutResult),
+                (was_received && has_ids, Fate::Filtered),
+                (was_received, Fate::Processed),
+            ];
+            tally.add(evidence.into_iter().find_map(|(holds, fate)| holds.then_some(fate)));
+        }
+        tally
+    }
+
     pub fn outcomes(&self, scenario: &Scenario, journal: &Journal) -> Outcomes {
         let mut outcomes = Outcomes {
             lost: Some(inputs_in(&self.lost) as u64),
-            duplicated: Some(self.duplicated.iter().map(|it| u64::from(it.actual - it.expected.max(1))).sum()),
+            duplicated: Some(self.duplicated.iter().map(|it| u64::from(it.actual - it.expected)).sum()),
             reordered: Some(self.reordered.len() as u64),
-            reprocessed: Some(journal.deliveries.values().map(|(_, count)| u64::from(count - 1)).sum()),
+            reprocessed: Some(journal.deliveries.keys().map(|id| u64::from(journal.chances(id) - 1)).sum()),
             ..Outcomes::default()
         };
         scenario.retain_measured(&mut outcomes);
@@ -271,44 +313,57 @@ impl Comparison {
         all.into_iter().find_map(|(is_broken, breach)| is_broken.then_some(breach))
     }
 
-    /// Returns whether the service has outputs that could carry ids, but none does.
-    pub fn is_empty(&self) -> bool {
-        !self.counts.is_empty() && self.counts.values().all(SortedMap::is_empty)
+    /// Returns a place that should have outputs, and has none with an id.
+    pub fn empty_output(&self, service: &Workload) -> Option<&String> {
+        let empty = self.counts.iter().filter(|(_, counts)| counts.is_empty()).map(|(topic, _)| topic);
+        empty.into_iter().find(|topic| !service.dead_letter.contains(topic))
     }
 
     /// Returns how long a service that has received all input must have been quiet for this to be final, or `None` if
     /// it is final only once the service has stalled.
     pub fn quiet_needed(&self, scenario: &Scenario, journal: &Journal, observation: &Observation) -> Option<Duration> {
-        let is_measuring = scenario.service().is_some_and(|service| service.expected.is_none());
-        let when_missing = |default| Some(scenario.expect.settles_within.map_or(default, |limit| limit.0));
-        let has_output = |id: &String| self.counts.values().any(|counts| counts.contains_key(id));
-        let may_be_filtered = is_measuring && !self.counts.is_empty() && !journal.ids.iter().all(has_output);
-        let is_doubtful = observation.tool_failure.is_some() || (is_measuring && self.is_empty());
-        let has_passed_all = journal.has_passed_all();
-        if observation.is_partial || !self.unprocessed.is_empty() || (is_doubtful && !has_passed_all) {
+        let service = scenario.service().expect("the scenario has a service");
+        let (stated, is_measuring) = (scenario.expect.settles_within.map(|limit| limit.0), service.expected.is_none());
+        let window = stated.unwrap_or(SETTLES_WITHIN);
+        let has_tool_failed = observation.tool_failure.is_some();
+        let is_incomplete = observation.is_partial
+            || !self.unprocessed.is_empty()
+            || (has_tool_failed && !journal.has_passed_all())
+            || (is_measuring && self.empty_output(service).is_some());
+        if is_incomplete {
             None
-        } else if self.lost.iter().any(|lost| journal.may_retry(&lost.id)) {
-            when_missing(QUIET_WHEN_RETRYING)
-        } else if is_measuring && !has_passed_all {
-            when_missing(QUIET_WHEN_MEASURING).filter(|_| may_be_filtered).or(Some(QUIET_WHEN_MEASURING))
-        } else if is_doubtful || !self.lost.is_empty() || (may_be_filtered && !journal.partitions.is_empty()) {
-            when_missing(QUIET_WHEN_MISSING)
-        } else if has_passed_all {
-            Some(QUIET_WHEN_COMPLETE)
-        } else if may_still_duplicate(scenario, journal) && self.breach(scenario, journal).is_none() {
-            let will_commit =
-                journal.has_committed() && !journal.partitions.values().all(|it| it.has_nearly_passed(it.end - 1));
-            (!will_commit).then_some(QUIET_WHEN_MEASURING)
+        } else if is_measuring {
+            Some(window.max(PATIENCE))
+        } else if has_tool_failed || !self.lost.is_empty() {
+            let is_cluster_hit = scenario.timeline.iter().any(|step| !scenario.strikes_service(step));
+            let backoff = self.lost.iter().take(1).map(|lost| journal.retried_for(&lost.id)).sum::<Duration>();
+            Some(if is_cluster_hit || journal.may_back_off() { window.max(PATIENCE) + backoff } else { window })
+        } else if self.breach(scenario, journal).is_some() {
+            Some(QUIET_MIN)
+        } else if !could_break_promise_later(scenario, journal) {
+            Some(stated.unwrap_or(QUIET_MIN))
+        } else if self.has_uncommitted_output(journal) {
+            // Its input may be processed again.
+            (!journal.has_committed()).then_some(window.max(PATIENCE))
         } else {
-            Some(QUIET_WHEN_UNCOMMITTED)
+            Some(window)
         }
+    }
+
+    fn has_uncommitted_output(&self, journal: &Journal) -> bool {
+        let has_output = |id: &String| self.counts.is_empty() || self.counts.values().any(|it| it.contains_key(id));
+        let is_passed = |input: &WrittenInput| journal.partitions[&input.tp()].has_nearly_passed(input.offset);
+        journal.written.iter().any(|(id, input)| has_output(id) && !is_passed(input))
     }
 }
 
-/// Returns whether the service has input for the second time, and would break its promise by processing it again.
-fn may_still_duplicate(scenario: &Scenario, journal: &Journal) -> bool {
+/// Returns whether a service whose outputs are complete could still fail, by a further output or by changing its state.
+fn could_break_promise_later(scenario: &Scenario, journal: &Journal) -> bool {
+    let service = scenario.service().expect("the scenario has a service");
     scenario.expectation(OutcomeName::Duplicated).max.is_some()
-        && journal.ids.iter().any(|id| journal.chances(id) > 1 && !journal.has_passed(id))
+        || service.no_retry_duplicates
+        || service.ordered
+        || !(service.effects.is_empty() && service.check.is_empty() && journal.aborted.is_empty())
 }
 
 /// Returns whether the outputs of one key are in several partitions of a topic, between which Kafka keeps no order.

@@ -2,9 +2,12 @@
 //!
 //! Faults that are tied to requests find far more than faults that are tied to the clock, and their failures repeat
 //! (Meiklejohn et al., "Service-Level Fault Injection Testing", 2021). Single faults come first, because a kill excuses
-//! the duplicates that another fault causes. Each kind of fault is tried once before any is tried at a second request,
-//! so that a slow service gets broad coverage.
+//! the duplicates that another fault causes. Each kind of fault is tried once before any is tried at a second request.
 
+mod errors;
+
+use errors::{ApiErrors, errors_of};
+use protocol::{api::API_TABLE, error_code::ErrorCode};
 use scenario::{Budget, DeliverySemantics, Generated, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind};
 use sim::{external::ServiceProfile, search::swarm::KeyedRng};
 
@@ -13,6 +16,8 @@ pub const STALLED: &str = "stalled";
 
 /// The APIs that decide the fate of a record.
 const DECISIVE: [&str; 4] = ["Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn"];
+/// The other APIs that a service uses for each batch. It uses the rest when it starts, or on a timer.
+const OF_EACH_BATCH: [&str; 3] = ["Fetch", "AddPartitionsToTxn", "AddOffsetsToTxn"];
 /// The requests at which to inject a fault. The second comes first, because the first meets a group without offsets.
 const ORDINALS: [u64; 3] = [2, 1, 3];
 const DOWNTIME_MS: u64 = 100;
@@ -22,16 +27,24 @@ const REBALANCE_MS: u64 = 5_000;
 const COMMIT_INTERVALS_MS: [u64; 2] = [6_500, 32_000];
 /// Long enough for the producer to send further requests.
 const OVERTAKE_MS: u64 = 400;
+/// Longer than a poll waits, and shorter than any default request timeout.
+const DELAY_MS: u64 = 2_000;
+/// The default outage of Produce, which exceeds aiokafka's and KafkaJS's retries, and that of the other APIs.
+const OUTAGES_MS: [u64; 2] = [45_000, 15_000];
 /// Longer than the controller takes to replace a leader.
 const FAILOVER_MS: u64 = 3_500;
 const CLUSTER_FAULTS: [&str; 9] =
-    ["kill", "power-loss", "pause", "restart", "isolate", "client-cut", "disk-stall", "disk-full", "disk-error"];
+    ["isolate", "kill", "power-loss", "pause", "restart", "client-cut", "disk-stall", "disk-full", "disk-error"];
 
 /// The part of a search that a plan belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// One fault at one request.
-    SingleFaults,
+    /// Kills and restarts of the service.
+    Process,
+    /// Delays, lost responses, errors and outages of each API that it uses.
+    Requests,
+    /// Faults of a broker.
+    Cluster,
     /// Rebalances and zombies, which need several instances.
     Rebalances,
     /// Several faults of the service and of the cluster, drawn from a seed.
@@ -43,11 +56,13 @@ pub enum Stage {
 pub struct Plan {
     /// The part of the search.
     pub stage: Stage,
+    /// What it has in common with the plans that inject the same fault at another request. Combinations have none.
+    pub kind: Option<String>,
     /// Its faults in a few words.
     pub name: String,
-    /// Whether it is the first single fault of its kind.
-    pub is_essential: bool,
-    /// The scenario, with its seed. Every step is optional.
+    /// Whether its fault waits for a request that the service need not send again after a restart.
+    pub may_not_fire: bool,
+    /// The scenario, with its seed. Every step is optional, and the first has the fault that the plan is about.
     pub scenario: Scenario,
 }
 
@@ -59,10 +74,15 @@ enum Trigger {
 }
 
 impl Trigger {
+    fn nth(self) -> u64 {
+        let (Self::Before(_, nth) | Self::After(_, nth)) = self;
+        nth
+    }
+
     fn describe(self) -> String {
         match self {
-            Self::Before(api, nth) => format!("before {api} {nth}"),
-            Self::After(api, nth) => format!("after {api} {nth}"),
+            Self::Before(api, _) => format!("before {api}"),
+            Self::After(api, _) => format!("after {api}"),
         }
     }
 
@@ -82,6 +102,14 @@ impl Trigger {
         TimelineStep { api: Some(api.into()), ..self.step(fault, None) }
     }
 
+    fn reject(self, api: &str, error: ErrorCode) -> TimelineStep {
+        TimelineStep { error: Some(error.name().into()), ..self.on_messages("reject-request", api) }
+    }
+
+    fn kill(self) -> TimelineStep {
+        self.step("client-kill", Some(DOWNTIME_MS))
+    }
+
     fn hold(self, api: &str, delay_ms: u64) -> TimelineStep {
         let delay = TimeSpan::millis(delay_ms);
         TimelineStep { delay: Some(delay.to_string()), duration: Some(delay), ..self.on_messages("hold-requests", api) }
@@ -93,6 +121,7 @@ fn on(node: impl Into<String>, step: TimelineStep) -> TimelineStep {
 }
 
 /// Derives plans from a scenario with a service, and from the requests of its run without faults.
+#[derive(Clone, Copy)]
 pub struct Planner<'a> {
     /// The scenario, whose timeline the plans replace.
     pub base: &'a Scenario,
@@ -100,9 +129,9 @@ pub struct Planner<'a> {
     pub profile: &'a ServiceProfile,
     /// Whether the input has aborted transactions even if the service does not promise exactly-once.
     pub aborts_input: bool,
+    /// How long an API is out, if not for its default time.
+    pub outage: Option<TimeSpan>,
 }
-
-type Timelines = Vec<(String, Vec<TimelineStep>)>;
 
 impl Planner<'_> {
     fn service(&self) -> &Workload {
@@ -111,9 +140,13 @@ impl Planner<'_> {
 
     fn count(&self, trigger: Trigger) -> u64 {
         match trigger {
-            Trigger::Before("Produce", _) => self.profile.produce_requests,
-            Trigger::Before(api, _) | Trigger::After(api, _) => self.profile.responses.get(api).copied().unwrap_or(0),
+            Trigger::Before(api, _) => self.profile.requests.get(api).copied().unwrap_or(0),
+            Trigger::After(api, _) => self.profile.responses.get(api).copied().unwrap_or(0),
         }
+    }
+
+    fn uses(&self, api: &'static str) -> bool {
+        self.count(Trigger::Before(api, 1)) > 0
     }
 
     /// Returns the trigger at the request that has this place in [`ORDINALS`], if the service sends that many.
@@ -127,116 +160,180 @@ impl Planner<'_> {
         !service.topic.is_empty() && (self.aborts_input || service.delivers == DeliverySemantics::ExactlyOnce)
     }
 
-    fn plan(&self, stage: Stage, (name, timeline): (String, Vec<TimelineStep>)) -> Plan {
-        let duration = self.base.duration.max(TimeSpan::millis(2 * COMMIT_INTERVALS_MS[1]));
-        let mut scenario = Scenario { timeline, duration, generated: None, ..self.base.clone() };
-        // With a second member, each start and each kill would wait for a heartbeat.
-        if stage == Stage::SingleFaults && self.profile.joins_group {
-            scenario.service_mut().into_iter().for_each(|service| service.clients = 1);
-        }
-        Plan { stage, name, is_essential: false, scenario }
+    /// Returns how long the requests of an API fail in its outage.
+    pub fn outage_of(&self, api: &str) -> TimeSpan {
+        self.outage.unwrap_or(TimeSpan::millis(OUTAGES_MS[usize::from(api != "Produce")]))
     }
 
-    /// Returns the single faults and the rebalances, in the order in which they run.
-    pub fn enumerate(&self) -> Vec<Plan> {
-        let (singles, rebalances) = (Stage::SingleFaults, Stage::Rebalances);
-        let order = [(singles, 0), (rebalances, 0), (singles, 1), (singles, 2), (rebalances, 1), (rebalances, 2)];
-        let of_round = |(stage, round)| {
-            let timelines = if stage == singles { self.single_faults(round) } else { self.rebalances(round) };
-            let is_essential = (stage, round) == (singles, 0);
-            timelines.into_iter().map(move |timeline| Plan { is_essential, ..self.plan(stage, timeline) })
+    fn with_timeline(&self, timeline: Vec<TimelineStep>) -> Scenario {
+        let longest = timeline.iter().filter_map(|step| step.duration).max().unwrap_or_default();
+        let duration = self.base.duration.max(TimeSpan(TimeSpan::millis(COMMIT_INTERVALS_MS[1]).0 + longest.0));
+        Scenario { timeline, duration, generated: None, ..self.base.clone() }
+    }
+
+    /// Returns a plan whose `kind` ends with the API of its trigger.
+    fn plan(&self, stage: Stage, kind: String, at: Trigger, steps: impl IntoIterator<Item = TimelineStep>) -> Plan {
+        let (name, scenario) = (format!("{kind} {}", at.nth()), self.with_timeline(Vec::from_iter(steps)));
+        Plan { stage, kind: Some(kind), name, may_not_fire: false, scenario }
+    }
+
+    /// Returns the plans with one fault: first one of each kind, taken from the stages in turn. `alone` plans for one
+    /// instance, with which the faults run that need no second. A second would wait for a heartbeat after each start.
+    pub fn enumerate(&self, alone: &Self) -> Vec<Plan> {
+        let of_round = |round| {
+            let stages = [alone.process(round), alone.requests(round), alone.cluster(round), self.rebalances(round)];
+            let mut ranked: Vec<_> = stages.into_iter().flat_map(|plans| plans.into_iter().enumerate()).collect();
+            ranked.sort_by_key(|(rank, _)| *rank);
+            ranked.into_iter().map(|(_, plan)| plan)
         };
-        order.into_iter().flat_map(of_round).collect()
+        (0..ORDINALS.len()).flat_map(of_round).collect()
     }
 
-    fn single_faults(&self, round: usize) -> Timelines {
+    fn process(&self, round: usize) -> Vec<Plan> {
         // A kill alone can find an early commit too, but only by winning a race, so its failure repeats less often.
-        let mut all = Timelines::from_iter(self.hold_until_commit(1, 0).filter(|_| round == 0));
-        let kill = |at: Trigger| (format!("kill {}", at.describe()), vec![at.step("client-kill", Some(DOWNTIME_MS))]);
-        for api in DECISIVE {
-            all.extend(self.trigger(Trigger::Before, api, round).map(kill));
-            if let Some(at @ Trigger::After(_, nth)) = self.trigger(Trigger::After, api, round) {
-                all.push(kill(at));
-                all.push((format!("lose the response to {api} {nth}"), vec![at.on_messages("lose-response", api)]));
+        let mut all = if round == 0 { self.holds_until_commit() } else { Vec::new() };
+        let mut add = |verb: &str, at: Trigger, step| {
+            all.push(self.plan(Stage::Process, format!("{verb} {}", at.describe()), at, [step]));
+        };
+        let fetch = self.trigger(Trigger::After, "Fetch", round);
+        if let Some(at) = fetch.filter(|_| round == 0 && self.tries_aborted_input()) {
+            add("abort an input transaction", at, at.step("aborted-input", None));
+        }
+        let around = |api| [Trigger::Before, Trigger::After].map(|at| self.trigger(at, api, round));
+        for at in DECISIVE.into_iter().flat_map(around).flatten().chain(fetch) {
+            add("kill", at, at.kill());
+        }
+        if let Some(at) = self.trigger(Trigger::Before, "Produce", round).or(fetch) {
+            add("SIGTERM", at, at.step("client-restart", Some(DOWNTIME_MS)));
+        }
+        all
+    }
+
+    /// Returns the plans that kill a service as soon as it commits while an output has not left: its first, a later one,
+    /// and that of each topic. A service may wait for one write and not for another.
+    fn holds_until_commit(&self) -> Vec<Plan> {
+        let topics = self.service().output.iter().filter(|topic| !self.service().dead_letter.contains(topic));
+        let of_topics = topics.filter(|_| self.service().output.len() > 1).map(|topic| (1, 0, Some(topic)));
+        let all = [(1, 0, None), (2, self.profile.commits_before_second_produce, None)].into_iter().chain(of_topics);
+        let commits_rarely = !self.uses("OffsetCommit") && !self.uses("EndTxn");
+        let plan = |(nth, commits, topic): (u64, u64, Option<&String>)| {
+            let commit = Trigger::After("OffsetCommit", commits + 1);
+            let hold =
+                Trigger::Before("Produce", nth).hold("Produce", COMMIT_INTERVALS_MS[usize::from(commits_rarely)]);
+            let hold = TimelineStep { until: Some(commit.condition()), topic: topic.cloned(), ..hold };
+            let which = topic.map_or(nth.to_string(), |topic| format!("to {topic}"));
+            let name = format!("hold Produce {which} until a commit, then kill");
+            Plan { name: name.clone(), ..self.plan(Stage::Process, name, commit, [hold, commit.kill()]) }
+        };
+        // Automatic commits may be on although a run has seen none, even beside transactions.
+        let may_commit = self.uses("OffsetCommit") || self.profile.joins_group;
+        all.filter(|(nth, ..)| may_commit && *nth <= self.count(Trigger::Before("Produce", 1))).map(plan).collect()
+    }
+
+    /// Returns the faults of each API that the service uses. Those of the APIs that it uses for each batch come first.
+    fn requests(&self, round: usize) -> Vec<Plan> {
+        let used = API_TABLE.iter().map(|api| api.name).filter(|name| self.profile.apis.contains(*name));
+        let mut all = Vec::new();
+        for api in DECISIVE.into_iter().chain(OF_EACH_BATCH) {
+            // A Fetch is sent long before its records exist.
+            let at = if api == "Fetch" { Trigger::After } else { Trigger::Before };
+            let Some(at) = self.trigger(at, api, round) else { continue };
+            // An outage covers the later requests too.
+            let faults = self.faults_of(api, at).into_iter().filter(|(name, _)| round == 0 || !name.contains("outage"));
+            all.extend(faults.map(|(name, steps)| self.plan(Stage::Requests, name, at, steps)));
+        }
+        for api in used.filter(|api| round == 0 && !DECISIVE.contains(api) && !OF_EACH_BATCH.contains(api)) {
+            let Some(at) = self.restart_for(api) else { continue };
+            for (name, mut steps) in self.faults_of(api, at) {
+                if steps[0].delay.is_some() {
+                    (steps[0].duration, steps[0].until) = (None, Some(format!("responses({api}) changes")));
+                }
+                let (name, steps) = (format!("{name} after a kill"), steps.into_iter().chain([at.kill()]));
+                all.push(Plan {
+                    name: name.clone(),
+                    may_not_fire: true,
+                    ..self.plan(Stage::Requests, name, at, steps)
+                });
             }
         }
-        let fetch = self.trigger(Trigger::After, "Fetch", round);
-        all.extend(fetch.map(kill));
-        let produce = self.trigger(Trigger::Before, "Produce", round);
-        if let Some(at @ Trigger::Before(api, nth)) = produce {
-            let overtaken = self.service().ordered.then(|| at.hold(api, OVERTAKE_MS));
-            let steps = overtaken.into_iter().chain([at.on_messages("reject-request", api)]);
-            all.push((format!("reject Produce {nth}"), steps.collect()));
+        all
+    }
+
+    /// Returns where to kill a service so that it uses an API again with input left: after some commits, except that it
+    /// asks for the ends of a partition only before the first.
+    fn restart_for(&self, api: &str) -> Option<Trigger> {
+        let nth = if api == "ListOffsets" { 1 } else { 2 };
+        let is_early = |at: &Trigger| self.count(*at) > 2 && (nth > 1 || matches!(at, Trigger::After("Fetch", _)));
+        let all = ["EndTxn", "OffsetCommit", "Fetch"].map(|api| Trigger::After(api, nth));
+        let first = [Trigger::After("Fetch", 1), Trigger::Before("Produce", 1)];
+        all.into_iter().find(is_early).or(first.into_iter().find(|at| self.count(*at) > 0))
+    }
+
+    /// Returns each fault that a request of an API can get, with its name.
+    fn faults_of(&self, name: &'static str, at: Trigger) -> Vec<(String, Vec<TimelineStep>)> {
+        let api = API_TABLE.iter().find(|api| api.name == name).expect("the service has used the API");
+        let errors = errors_of(api, self.uses("EndTxn"));
+        let reject = |error: ErrorCode| (format!("{} for {name}", error.name()), vec![at.reject(name, error)]);
+        let mut all = Vec::from_iter(errors.as_ref().map(|errors| reject(errors.permanent)));
+        if name != "Produce" || self.count(Trigger::After(name, 1)) > 0 {
+            all.push((format!("lose the response to {name}"), vec![at.on_messages("lose-response", name)]));
         }
+        if let Some(ApiErrors { retriable, fencing, .. }) = errors {
+            let (kind, mut steps) = reject(retriable);
+            let outage = TimelineStep { duration: Some(self.outage_of(name)), ..steps[0].clone() };
+            steps.extend((name == "Produce" && self.service().ordered).then(|| at.hold(name, OVERTAKE_MS)));
+            all.extend([(kind, steps), (format!("{} outage of {name}", self.outage_of(name)), vec![outage])]);
+            all.extend(fencing.filter(|_| self.profile.joins_group || name == "EndTxn").map(reject));
+        }
+        all.push((format!("delay {name}"), vec![at.hold(name, DELAY_MS)]));
+        all
+    }
+
+    /// Returns each fault of a broker, on the leader that the service is about to use, and the loss of each coordinator.
+    fn cluster(&self, round: usize) -> Vec<Plan> {
+        let written = self.trigger(Trigger::Before, "Produce", round).and_then(|at| {
+            Some((at, self.profile.produced_partitions.get(at.nth() as usize - 1).filter(|tp| !tp.is_empty())?.clone()))
+        });
+        let read = self.trigger(Trigger::After, "Fetch", round).map(|at| (at, format!("{}-0", self.service().topic)));
+        let leader = |(at, tp): &(Trigger, String), fault| (*at, format!("leader of {tp}"), fault);
+        // The other faults at further requests are left to the combinations.
+        let faults = CLUSTER_FAULTS.into_iter().take(if round == 0 { CLUSTER_FAULTS.len() } else { 1 });
+        let mut all =
+            Vec::from_iter(faults.filter_map(|fault| Some(leader(written.as_ref().or(read.as_ref())?, fault))));
         if round == 0 {
-            all.extend(self.further_holds());
+            all.extend(written.and(read).map(|read| leader(&read, "kill")));
+            let coordinators = [("OffsetCommit", "group coordinator"), ("EndTxn", "transaction coordinator")];
+            for (api, node) in coordinators.into_iter().filter(|(api, _)| *api == "EndTxn" || self.profile.joins_group)
+            {
+                all.extend(self.trigger(Trigger::Before, api, 0).map(|at| (at, node.to_owned(), "kill")));
+            }
         }
-        if let Some(at) = produce.or(fetch) {
-            all.push((format!("SIGTERM {}", at.describe()), vec![at.step("client-restart", Some(DOWNTIME_MS))]));
-        }
-        if let Some(at) = fetch.filter(|_| round == 0 && self.tries_aborted_input()) {
-            let place = if self.profile.reads_uncommitted { 0 } else { all.len() };
-            all.insert(place, ("abort an input transaction".into(), vec![at.step("aborted-input", None)]));
-        }
-        let written = self.profile.produced_partitions.get(round).filter(|tp| !tp.is_empty());
-        if let Some(tp) = written.filter(|_| self.base.cluster.brokers >= 3) {
-            let (leader, at) = (format!("leader of {tp}"), Trigger::Before("Produce", round as u64 + 1));
-            let name = format!("isolate the {leader} {}", at.describe());
-            all.push((name, vec![on(leader, at.step("isolate", Some(FAILOVER_MS)))]));
-        }
-        all
+        let plan = |(at, node, fault): (Trigger, String, &str)| {
+            let kind = format!("{fault} of the {} {}", node.split(" of ").next().unwrap_or(&node), at.describe());
+            self.plan(Stage::Cluster, kind, at, [on(node, at.step(fault, Some(FAILOVER_MS)))])
+        };
+        all.into_iter().filter(|_| self.base.cluster.brokers >= 3).map(plan).collect()
     }
 
-    /// Returns the hold of later output, and that of each topic's: a service may wait for one write and not for another.
-    fn further_holds(&self) -> Timelines {
-        let mut all = Vec::from_iter(self.hold_until_commit(2, self.profile.commits_before_second_produce));
-        let topics = Some(&self.service().output).filter(|topics| topics.len() > 1);
-        for topic in topics.into_iter().flatten() {
-            let Some((_, mut steps)) = self.hold_until_commit(1, 0) else { break };
-            steps[0].topic = Some(topic.clone());
-            all.push((format!("hold Produce to {topic} until a commit, then kill"), steps));
-        }
-        all
-    }
-
-    /// Returns the timeline that kills a service as soon as it commits while an output has not left. The hold starts
-    /// at the `nth` Produce, which follows that many `commits` in the run without faults.
-    fn hold_until_commit(&self, nth: u64, commits: u64) -> Option<(String, Vec<TimelineStep>)> {
-        let has = |api| self.count(Trigger::After(api, 1)) > 0;
-        // Automatic commits may be on although a short run has seen none, even beside transactions.
-        if nth > self.profile.produce_requests || !(has("OffsetCommit") || self.profile.joins_group) {
-            return None;
-        }
-        let (commit, commits_rarely) =
-            (Trigger::After("OffsetCommit", commits + 1), !has("OffsetCommit") && !has("EndTxn"));
-        let hold = Trigger::Before("Produce", nth).hold("Produce", COMMIT_INTERVALS_MS[usize::from(commits_rarely)]);
-        let steps = vec![
-            TimelineStep { until: Some(commit.condition()), ..hold },
-            commit.step("client-kill", Some(DOWNTIME_MS)),
-        ];
-        Some((format!("hold Produce {nth} until a commit, then kill"), steps))
-    }
-
-    fn rebalances(&self, round: usize) -> Timelines {
-        let mut all = Timelines::new();
+    fn rebalances(&self, round: usize) -> Vec<Plan> {
+        let mut all = Vec::new();
         let Some(fetch) = self.trigger(Trigger::After, "Fetch", round).filter(|_| self.service().clients > 1) else {
             return all;
         };
         let before = DECISIVE.into_iter().filter_map(|api| self.trigger(Trigger::Before, api, round));
         for at in before.chain([fetch]) {
-            all.push((
-                format!("pause an instance {}", at.describe()),
-                vec![at.step("client-pause", Some(REBALANCE_MS))],
-            ));
+            let kind = format!("pause an instance {}", at.describe());
+            all.push(self.plan(Stage::Rebalances, kind, at, [at.step("client-pause", Some(REBALANCE_MS))]));
         }
         let (survivor, other) = (format!("service {}", round % 2 + 1), format!("service {}", (round + 1) % 2 + 1));
         // The hold keeps the survivor in the middle of a batch until it learns of the rebalance.
-        let hold = (self.profile.produce_requests > 0).then(|| on(&survivor, fetch.hold("Produce", REBALANCE_MS)));
+        let hold = self.uses("Produce").then(|| on(&survivor, fetch.hold("Produce", REBALANCE_MS)));
         for (verb, fault, downtime) in
             [("restart", "client-restart", DOWNTIME_MS), ("kill", "client-kill", REBALANCE_MS)]
         {
-            let steps = hold.clone().into_iter().chain([on(&other, fetch.step(fault, Some(downtime)))]);
-            all.push((format!("{verb} {other} {}, while {survivor} is busy", fetch.describe()), steps.collect()));
+            let steps = [on(&other, fetch.step(fault, Some(downtime)))].into_iter().chain(hold.clone());
+            let kind = format!("{verb} an instance while another is busy {}", fetch.describe());
+            all.push(self.plan(Stage::Rebalances, kind, fetch, steps));
         }
         all
     }
@@ -248,7 +345,8 @@ impl Planner<'_> {
             (0..draws.between("steps", 0, 2, 4)).filter_map(|nth| self.draw_step(&draws, nth)).collect();
         let names: Vec<&str> = steps.iter().filter_map(|step| step.fault.as_deref()).collect();
         let has_kill = names.contains(&"client-kill");
-        let mut plan = self.plan(Stage::Combinations, (format!("seed {seed}: {}", names.join(", ")), steps.clone()));
+        let (name, scenario) = (format!("seed {seed}: {}", names.join(", ")), self.with_timeline(steps.clone()));
+        let mut plan = Plan { stage: Stage::Combinations, kind: None, name, may_not_fire: false, scenario };
         (plan.scenario.seeds, plan.scenario.generated) = (vec![seed], Some(Generated { budget: Budget::Within }));
         let rate_per_s = (self.base.input_count() as u32).div_ceil(3);
         for load in &mut plan.scenario.workloads {
@@ -278,20 +376,14 @@ impl Planner<'_> {
                 self.draw_node(draws, nth),
                 at.step(draws.pick::<&str>("kind", nth, &CLUSTER_FAULTS), Some(duration_ms)),
             ),
-            0 | 1 => at.step("client-kill", Some(DOWNTIME_MS)),
+            0 | 1 => at.kill(),
             2 => at.step("client-restart", Some(DOWNTIME_MS)),
             3 => at.step("client-pause", Some(duration_ms)),
             4 => at.hold(api, duration_ms),
-            5 if api != "Fetch" => {
-                let errors = if api == "Produce" {
-                    ["NOT_ENOUGH_REPLICAS", "NOT_LEADER_OR_FOLLOWER"]
-                } else {
-                    ["NOT_COORDINATOR", "COORDINATOR_LOAD_IN_PROGRESS"]
-                };
-                TimelineStep {
-                    error: Some((*draws.pick("error", nth, &errors)).into()),
-                    ..at.on_messages("reject-request", api)
-                }
+            5 => {
+                let mut faults = self.faults_of(api, at);
+                faults.retain(|(_, steps)| steps[0].duration.is_none());
+                draws.pick("error", nth, &faults).1[0].clone()
             }
             6 if self.tries_aborted_input() => at.step("aborted-input", None),
             _ => at.on_messages("lose-response", api),
@@ -324,42 +416,53 @@ mod tests {
     fn profile(responses: &[(&str, u64)]) -> ServiceProfile {
         let responses: collections::SortedMap<_, _> =
             responses.iter().map(|(api, count)| ((*api).to_owned(), *count)).collect();
-        let produce_requests = responses.get("Produce").copied().unwrap_or(0);
-        let produced_partitions = vec!["out-0".into(); produce_requests as usize];
+        let produced_partitions = vec!["out-0".into(); responses.get("Produce").copied().unwrap_or(0) as usize];
         ServiceProfile {
+            apis: responses.keys().cloned().collect(),
+            requests: responses.clone(),
             responses,
-            produce_requests,
             produced_partitions,
             joins_group: true,
             ..ServiceProfile::default()
         }
     }
 
+    fn planner<'a>(base: &'a Scenario, profile: &'a ServiceProfile) -> Planner<'a> {
+        Planner { base, profile, aborts_input: false, outage: None }
+    }
+
     #[test]
     fn every_plan_is_a_valid_scenario_with_its_own_name() {
-        let (base, profile) =
-            (base(2), profile(&DECISIVE.into_iter().chain(["Fetch"]).map(|api| (api, 6)).collect::<Vec<_>>()));
-        let planner = Planner { base: &base, profile: &profile, aborts_input: false };
-        let plans: Vec<Plan> =
-            planner.enumerate().into_iter().chain((1..=100).map(|seed| planner.combination(seed))).collect();
+        let all = API_TABLE.iter().filter(|api| api.is_on(protocol::api::Plane::Client)).map(|api| (api.name, 6));
+        let (bases, profile) = ([base(2), base(1)], profile(&Vec::from_iter(all)));
+        let [both, alone] = bases.each_ref().map(|base| planner(base, &profile));
+        let plans =
+            Vec::from_iter(both.enumerate(&alone).into_iter().chain((1..=100).map(|seed| both.combination(seed))));
         for plan in &plans {
             assert_eq!(Scenario::parse(&plan.scenario.to_toml()).as_ref(), Ok(&plan.scenario), "{}", plan.name);
             assert_eq!(plans.iter().filter(|other| other.name == plan.name).count(), 1, "{}", plan.name);
         }
         assert!(plans.iter().any(|plan| plan.scenario.service().unwrap().waits_for_timeouts));
+        let first = plans.iter().take(4).map(|plan| (plan.stage, plan.scenario.service().unwrap().clients));
+        let expected = [(Stage::Process, 1), (Stage::Requests, 1), (Stage::Cluster, 1), (Stage::Rebalances, 2)];
+        assert_eq!(Vec::from_iter(first), expected);
     }
 
     #[test]
-    fn plans_target_only_requests_that_the_service_sends() {
-        let (base, profile) = (base(1), profile(&[("Fetch", 1), ("OffsetCommit", 1)]));
-        let plans = Planner { base: &base, profile: &profile, aborts_input: false }.enumerate();
+    fn each_api_that_the_service_uses_gets_each_fault_and_no_other_api_does() {
+        let (base, profile) = (base(1), profile(&[("Fetch", 1), ("OffsetFetch", 1)]));
+        let plans = planner(&base, &profile).requests(0);
         let expected = [
-            "kill before OffsetCommit 1",
-            "kill after OffsetCommit 1",
-            "lose the response to OffsetCommit 1",
-            "kill after Fetch 1",
-            "SIGTERM after Fetch 1",
-            "abort an input transaction",
+            "TOPIC_AUTHORIZATION_FAILED for Fetch 1",
+            "lose the response to Fetch 1",
+            "NOT_LEADER_OR_FOLLOWER for Fetch 1",
+            "15s outage of Fetch 1",
+            "delay Fetch 1",
+            "GROUP_AUTHORIZATION_FAILED for OffsetFetch after a kill",
+            "lose the response to OffsetFetch after a kill",
+            "COORDINATOR_NOT_AVAILABLE for OffsetFetch after a kill",
+            "15s outage of OffsetFetch after a kill",
+            "delay OffsetFetch after a kill",
         ];
         assert_eq!(Vec::from_iter(plans.iter().map(|plan| &plan.name)), expected);
     }

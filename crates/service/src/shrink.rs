@@ -69,10 +69,12 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
         }
     });
     let steady = in_lockstep.as_ref().unwrap_or(base);
-    let planner = Planner { base: steady, profile, aborts_input: false };
-    let is_alike = |step: &TimelineStep| base.timeline.iter().any(|own| own.fault == step.fault);
-    let mut plans = planner.enumerate();
-    plans.retain(|plan| plan.scenario.timeline.iter().any(is_alike));
+    let planner = Planner { base: steady, profile, aborts_input: false, outage: None };
+    let is_alike = |step: &TimelineStep| {
+        base.timeline.iter().any(|own| (&own.fault, &own.api, &own.error) == (&step.fault, &step.api, &step.error))
+    };
+    let mut plans = planner.enumerate(&planner);
+    plans.retain(|plan| !plan.may_not_fire && plan.scenario.timeline.iter().any(is_alike));
     // Holds come first, and of those the one that waits for the first commit, which depends on no measured count.
     plans.sort_by_cached_key(|plan| {
         let until = plan.scenario.timeline.iter().find_map(|step| step.until.clone());

@@ -1,16 +1,18 @@
 //! Searches for the faults that break a service: runs it without faults, and then with the faults that its
 //! requests suggest.
 
+mod load;
 pub mod results;
 
 use crate::{
     jobs::{ServiceRunner, blame_baseline, expect_outputs_of, failure_name, is_unusable, without_faults},
-    search::{Plan, Planner, STALLED, Stage},
+    search::{Plan, Planner, STALLED},
 };
-use futures_util::{StreamExt, future::try_join_all, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, future::try_join_all, stream::FuturesUnordered};
+use load::{HostLoad, SAMPLE_INTERVAL};
 use results::{SearchEnding, SearchedRun, ServiceSearchReport};
 use runtime::{task, time};
-use scenario::Scenario;
+use scenario::{Scenario, TimeSpan};
 use sim::{
     batch::{BatchError, folder},
     external::{ServiceProfile, ServiceSummary},
@@ -19,15 +21,16 @@ use sim::{
 };
 use std::{
     cell::{Cell, RefCell},
+    collections::VecDeque,
     path::{Path, PathBuf},
+    pin::{Pin, pin},
     time::Duration,
 };
 
-/// The time limit of a search that is given none. It leaves room for the last processes to end within five minutes.
-const TIME_LIMIT: Duration = Duration::from_secs(292);
-/// The time that it keeps free for a run that stalls, and more for one that waits for timeouts.
-const STALL_RESERVE: Duration = Duration::from_secs(45);
-const TIMEOUTS_RESERVE: Duration = Duration::from_secs(70);
+/// In a search without limits, only the kinds of fault that have not been tried start after this time.
+const FURTHER_RUNS_TIME: Duration = Duration::from_secs(150);
+/// The most time before its limit that a search keeps free for a run that stalls.
+const STALL_RESERVE: Duration = Duration::from_secs(50);
 const SEEDS: u64 = 20;
 /// How often a failed run is repeated to measure its rate.
 const REPEATS: usize = 4;
@@ -38,18 +41,20 @@ pub struct SearchLimits {
     pub from: u64,
     /// The number of combinations.
     pub seeds: Option<u64>,
-    /// The real time after which no run starts.
+    /// The real time after which the search has ended.
     pub time: Option<Duration>,
 }
 
 /// What a search tries, and what it keeps.
 pub struct SearchOptions<'a> {
-    /// The maximum number of concurrent runs.
-    pub parallel: usize,
+    /// The number of concurrent runs, or `None` for as many as the host has room for.
+    pub parallel: Option<usize>,
     /// The directory for the run directories.
     pub out: &'a Path,
     /// Whether the input of some runs includes aborted transactions.
     pub aborts_input: bool,
+    /// How long an API is out, if not for its default time.
+    pub outage: Option<TimeSpan>,
     /// Whether the search goes on after a failure.
     pub keeps_going: bool,
     /// Whether a run that passes gets a directory too.
@@ -70,15 +75,17 @@ pub enum SearchEvent<'a> {
     Planned,
     /// A run with faults has finished.
     Finished(&'a SearchedRun),
+    /// The runs have ended, and this is the first with its kind of failure. It is repeated next.
+    Found(&'a SearchedRun),
 }
 
 struct Search<'a> {
     options: &'a SearchOptions<'a>,
     on_event: &'a dyn Fn(SearchEvent<'_>),
     runner: ServiceRunner,
-    /// When the last run may start, if it takes as long as one without faults.
+    /// After this, only the first run of a kind of fault starts.
     last_start: Option<time::Instant>,
-    jobs: Cell<usize>,
+    jobs: Cell<Option<usize>>,
     /// The number of runs that have started, except for repetitions.
     numbered: Cell<usize>,
     report: RefCell<ServiceSearchReport>,
@@ -95,23 +102,40 @@ pub async fn run(
     on_event: &dyn Fn(SearchEvent<'_>),
 ) -> Result<(ServiceSearchReport, SearchEnding), BatchError> {
     let started_at = time::now();
-    let deadline = (limits.time.is_none() && limits.seeds.is_none()).then_some(started_at + TIME_LIMIT);
+    let further = limits.time.map(|limit| limit - STALL_RESERVE.min(limit / 4));
     let search = Search {
         options,
         on_event,
         runner: ServiceRunner::new(name)?,
-        last_start: limits.time.map(|limit| started_at + limit).or(deadline.map(|deadline| deadline - STALL_RESERVE)),
+        last_start: further.or(limits.seeds.is_none().then_some(FURTHER_RUNS_TIME)).map(|time| started_at + time),
         jobs: Cell::new(options.parallel),
         numbered: Cell::new(0),
         report: RefCell::new(ServiceSearchReport::new(name, &scenario)),
     };
-    let signals = task::TerminationSignals::install()?;
-    let ending = runtime::select! {
-        () = signals.received() => SearchEnding::Interrupted,
-        () = time::sleep_until(deadline.unwrap_or(started_at + Duration::MAX)) => SearchEnding::TimeLimit,
-        ended = Box::pin(search.run(scenario, limits)) => ended?,
+    let (limit, mut interrupted) =
+        (limits.time.unwrap_or(Duration::MAX), pin!(task::TerminationSignals::install()?.received()));
+    let mut until_limit = async |work: Pin<Box<dyn Future<Output = _> + '_>>| {
+        runtime::select! {
+            () = &mut interrupted => Ok(SearchEnding::Interrupted),
+            () = time::sleep_until(started_at + limit) => Ok(SearchEnding::TimeLimit),
+            ended = work => ended,
+        }
     };
+    let ending = until_limit(Box::pin(search.run(scenario, limits))).await?;
+    let failures = search.report.borrow().distinct_failures();
+    failures.iter().for_each(|index| on_event(SearchEvent::Found(&search.report.borrow().runs[*index])));
+    if ending != SearchEnding::Interrupted {
+        until_limit(Box::pin(search.measure_rates(failures).map(|done| done.map(|()| ending)))).await?;
+    }
     Ok((search.report.into_inner(), ending))
+}
+
+/// What the runs without faults have shown.
+struct Baseline {
+    /// The scenario with the expected outputs, and the requests of its run.
+    all: (Scenario, ServiceProfile),
+    /// The same for one instance, if the members of a group share the input.
+    alone: (Scenario, ServiceProfile),
 }
 
 impl Search<'_> {
@@ -120,33 +144,35 @@ impl Search<'_> {
     }
 
     async fn run(&self, scenario: Scenario, limits: &SearchLimits) -> Result<SearchEnding, BatchError> {
-        let Some((base, profile, run_time)) = self.measure(scenario).await? else {
-            return Ok(SearchEnding::Failed);
-        };
-        let planner = Planner { base: &base, profile: &profile, aborts_input: self.options.aborts_input };
-        let (enumerated, seeds) = (planner.enumerate(), limits.seeds.or(limits.time.is_none().then_some(SEEDS)));
-        self.report.borrow_mut().plan(&planner, &enumerated, seeds);
-        // With a limit of their own, users have chosen how little is enough.
-        let required = enumerated.iter().filter(|plan| plan.is_essential && limits.time.is_none());
-        self.report.borrow_mut().required = required.map(|plan| plan.name.clone()).collect();
+        let Some(Baseline { all, alone }) = self.measure(scenario).await? else { return Ok(SearchEnding::Failed) };
+        let SearchOptions { aborts_input, outage, .. } = *self.options;
+        let [planner, alone] = [&all, &alone].map(|(base, profile)| Planner { base, profile, aborts_input, outage });
+        let (enumerated, seeds) = (planner.enumerate(&alone), limits.seeds.or(limits.time.is_none().then_some(SEEDS)));
+        self.report.borrow_mut().plan(&planner, &enumerated);
         self.notify(SearchEvent::Planned);
         let combinations = (limits.from..).take(seeds.map_or(usize::MAX, |seeds| seeds as usize));
         let combinations =
             combinations.map(|seed| planner.combination(seed)).take_while(|plan| !plan.scenario.timeline.is_empty());
-        let ending = self.run_plans(enumerated.into_iter().chain(combinations), run_time).await?;
-        self.measure_rates().await?;
-        Ok(ending)
+        self.run_plans(enumerated.into(), combinations).await
     }
 
-    async fn run_numbered(&self, scenario: &Scenario, plan: Option<&Plan>) -> Result<SearchedRun, BatchError> {
+    /// Enters a run in the report as under way, and returns its number.
+    fn begin(&self, plan: Option<&Plan>) -> usize {
         let number = self.numbered.replace(self.numbered.get() + 1) + 1;
+        self.report.borrow_mut().unfinished.insert(number, plan.and_then(|plan| plan.kind.clone()));
+        number
+    }
+
+    async fn run_without_faults(&self, scenario: &Scenario) -> Result<SearchedRun, BatchError> {
+        self.run_as(self.begin(None), scenario, None).await
+    }
+
+    async fn run_as(&self, number: usize, scenario: &Scenario, plan: Option<&Plan>) -> Result<SearchedRun, BatchError> {
         let folder: Option<PathBuf> = (plan.is_some() || self.options.keeps_runs || number == 1)
             .then(|| folder::unused_path(self.options.out, &format!("{}-{number}", self.runner.name), |_| false));
         let title = format!("{}: {}", scenario.title, plan.map_or("no fault", |plan| &plan.name));
         plan.iter().for_each(|plan| self.notify(SearchEvent::Doing(&format!("run {number}: {}", plan.name))));
         let (scenario, started_at) = (Scenario { title, ..scenario.clone() }, time::now());
-        let name = plan.map_or("no fault", |plan| &plan.name).to_owned();
-        self.report.borrow_mut().unfinished.insert(number, name);
         let done = self.runner.run(&scenario, folder.as_deref(), self.options.keeps_runs || self.options.twice).await?;
         self.report.borrow_mut().unfinished.remove(&number);
         let folder = done.outcome.service.as_ref().and_then(|summary| summary.folder.clone());
@@ -154,33 +180,34 @@ impl Search<'_> {
     }
 
     /// Runs the service without faults: once to measure it, and again to see that runs are alike and do not disturb
-    /// each other. Returns the scenario with the expected outputs, the requests and the time of a run, unless it failed.
-    async fn measure(
-        &self,
-        mut scenario: Scenario,
-    ) -> Result<Option<(Scenario, ServiceProfile, Duration)>, BatchError> {
+    /// each other. Returns `None` if that fails.
+    async fn measure(&self, mut scenario: Scenario) -> Result<Option<Baseline>, BatchError> {
         self.notify(SearchEvent::Doing("running the service without faults"));
-        let mut first = self.run_numbered(&without_faults(&scenario), None).await?;
+        let mut first = self.run_without_faults(&without_faults(&scenario)).await?;
         blame_baseline(&mut first.done.outcome);
-        let (measured, has_failed, run_time) = (first.done.outcome.clone(), first.done.has_failed(), first.took);
+        expect_outputs_of(&mut scenario, &mut first.done.outcome);
+        let (measured, has_failed, took) = (first.done.outcome.service.clone(), first.done.has_failed(), first.took);
         self.report.borrow_mut().runs.push(first);
-        let Some(summary) = measured.service.clone().filter(|_| !has_failed) else { return Ok(None) };
+        let Some(summary) = measured.filter(|_| !has_failed) else { return Ok(None) };
         scenario.timeline.clear();
-        expect_outputs_of(&mut scenario, &measured);
-        self.notify(SearchEvent::Measured(&scenario, &summary, run_time));
+        self.notify(SearchEvent::Measured(&scenario, &summary, took));
+        let mut alone = scenario.clone();
+        alone.service_mut().into_iter().filter(|_| summary.profile.joins_group).for_each(|it| it.clients = 1);
+        let second = if alone == scenario { scenario.clone() } else { without_faults(&alone) };
         loop {
-            let controls = (0..self.jobs.get().min(2)).map(|_| self.run_numbered(&scenario, None));
-            let mut controls = try_join_all(controls).await?;
-            let differs = |run: &SearchedRun| {
-                run.done.has_failed() || run.done.outcome.service.as_ref().is_none_or(|it| it.counts != summary.counts)
-            };
+            let controls = [&second, &scenario].into_iter().take(self.jobs.get().unwrap_or(2));
+            let mut controls = try_join_all(controls.map(|control| self.run_without_faults(control))).await?;
+            let counts = |run: &SearchedRun| run.done.outcome.service.as_ref().map(|summary| summary.counts.clone());
+            let differs = |run: &SearchedRun| run.done.has_failed() || counts(run).as_ref() != Some(&summary.counts);
             let Some(index) = controls.iter().position(differs) else {
+                let own = controls[0].done.outcome.service.as_ref().filter(|_| alone != scenario).unwrap_or(&summary);
+                let alone = (alone, own.profile.clone());
                 self.report.borrow_mut().runs.append(&mut controls);
-                return Ok(Some((scenario, summary.profile, run_time)));
+                return Ok(Some(Baseline { all: (scenario, summary.profile), alone }));
             };
-            if self.jobs.replace(1) == 1 {
+            if self.jobs.replace(Some(1)) == Some(1) {
                 let mut control = controls.swap_remove(index);
-                results::blame_difference(&mut control.done.outcome, &summary);
+                results::blame_difference(&mut control.done.outcome, &scenario);
                 self.report.borrow_mut().runs.push(control);
                 return Ok(None);
             }
@@ -191,37 +218,48 @@ impl Search<'_> {
     /// Runs the plans until one shows a failure other than a stall, which may hide nothing and is often a library's.
     async fn run_plans(
         &self,
-        mut plans: impl Iterator<Item = Plan>,
-        run_time: Duration,
+        mut plans: VecDeque<Plan>,
+        mut combinations: impl Iterator<Item = Plan>,
     ) -> Result<SearchEnding, BatchError> {
-        let (mut running, mut ending) = (FuturesUnordered::new(), SearchEnding::Complete);
+        let (mut running, mut load, mut retried) = (FuturesUnordered::new(), HostLoad::new(), Vec::new());
         loop {
-            while running.len() < self.jobs.get() && ending == SearchEnding::Complete {
-                let Some(plan) = plans.next() else { break };
-                let waits = plan.scenario.service().is_some_and(|service| service.waits_for_timeouts);
-                let is_too_late = |needed| self.last_start.is_some_and(|last| time::now() + needed > last);
-                if is_too_late(run_time) {
-                    ending = SearchEnding::TimeLimit;
-                    break;
-                }
-                if waits && plan.stage == Stage::Combinations && is_too_late(run_time + TIMEOUTS_RESERVE) {
-                    continue;
-                }
-                running.push(Box::pin(async move { self.run_numbered(&plan.scenario, Some(&plan)).await }));
+            let is_late = self.last_start.is_some_and(|last| time::now() > last);
+            while self.jobs.get().map_or_else(|| load.has_room(running.len()), |jobs| running.len() < jobs) {
+                let untried = plans.iter().position(|plan| self.report.borrow().needs(plan));
+                let plan = match untried {
+                    Some(index) => plans.remove(index),
+                    None if is_late => None,
+                    // One run in three is a combination, so that they are reached.
+                    None if self.numbered.get().is_multiple_of(3) => combinations.next().or_else(|| plans.pop_front()),
+                    None => plans.pop_front().or_else(|| combinations.next()),
+                };
+                let Some(plan) = plan else { break };
+                let number = self.begin(Some(&plan));
+                running.push(Box::pin(async move { (self.run_as(number, &plan.scenario, Some(&plan)).await, plan) }));
             }
-            let Some(run) = running.next().await.transpose()? else { return Ok(ending) };
+            let Ok(finished) = time::timeout(SAMPLE_INTERVAL, running.next()).await else { continue };
+            let Some((run, plan)) = finished else {
+                let is_complete = plans.is_empty() && combinations.next().is_none();
+                return Ok(if is_complete { SearchEnding::Complete } else { SearchEnding::TimeLimit });
+            };
+            let run = run?;
             self.notify(SearchEvent::Finished(&run));
             let is_decisive = run.is_failure() && failure_name(&run.done.outcome) != Some(STALLED);
             self.report.borrow_mut().runs.push(run);
             if is_decisive && !self.options.keeps_going {
+                self.report.borrow_mut().unfinished.clear();
                 return Ok(SearchEnding::Failed);
+            }
+            if self.report.borrow().needs(&plan) && !retried.contains(&plan.name) {
+                retried.push(plan.name.clone());
+                plans.push_back(plan);
             }
         }
     }
 
-    /// Repeats the first run of each kind of failure, and counts how often it fails in the same way.
-    async fn measure_rates(&self) -> Result<(), BatchError> {
-        let failures = self.report.borrow().distinct_failures();
+    /// Repeats these runs, and counts how often each fails in the same way.
+    async fn measure_rates(&self, failures: Vec<usize>) -> Result<(), BatchError> {
+        let jobs = self.jobs.get().unwrap_or(2 * task::parallelism());
         for index in failures {
             let (scenario, failure) = {
                 let run = &self.report.borrow().runs[index];
@@ -230,9 +268,9 @@ impl Search<'_> {
             let Some(failure) = failure.filter(|failure| failure.kind == FailureKind::Service) else { continue };
             self.notify(SearchEvent::Doing(&format!("repeating the run that shows '{}'", failure.name)));
             // Each stall takes its timeout.
-            let count = if failure.name == STALLED { self.jobs.get().min(2) } else { REPEATS };
+            let count = if failure.name == STALLED { jobs.min(REPEATS) } else { REPEATS };
             let repeats = futures_util::stream::iter(0..count).map(|_| self.runner.run(&scenario, None, false));
-            let mut repeats = repeats.buffer_unordered(self.jobs.get());
+            let mut repeats = repeats.buffer_unordered(jobs);
             while let Some(JobResult { outcome, .. }) = repeats.next().await.transpose()? {
                 if !is_unusable(&outcome) {
                     self.report.borrow_mut().runs[index].repeats.push(failure_name(&outcome) == Some(&failure.name));

@@ -125,7 +125,7 @@ impl ClusterRunArgs {
                 jobs::blame_baseline(&mut measured);
                 return Ok(measured);
             }
-            jobs::expect_outputs_of(&mut scenario, &measured);
+            jobs::expect_outputs_of(&mut scenario, &mut measured);
         }
         self.run_variant(scenario, kafka, history).await
     }

@@ -5,7 +5,7 @@ use crate::{
     external::{ExternalService, ServiceProgress, ServiceSummary, UNUSABLE},
     workloads::ClientHosts,
 };
-use history::outcomes::Outcomes;
+use history::outcomes::{Fates, Outcomes};
 
 /// A user's service with the clients that write its input and judge its output.
 pub trait ServiceHarness: ExternalService {
@@ -25,6 +25,8 @@ pub struct ServiceResult {
     pub failure: Option<RunFailure>,
     /// The numbers of lost, duplicated, reordered and reprocessed records.
     pub outcomes: Outcomes,
+    /// What became of each input, unless the service could not be judged.
+    pub fates: Option<Fates>,
     /// Where the report's charts point.
     pub findings: Vec<Finding>,
     /// When the input was written and delivered.
@@ -48,6 +50,7 @@ impl ServiceResult {
         let after_faults = outcome.faults_injected();
         outcome.failure = violation.or(self.failure.map(|failure| RunFailure { after_faults, ..failure })).or(other);
         outcome.outcomes = self.outcomes;
+        outcome.fates = self.fates;
         outcome.findings = self.findings;
         outcome.record_times = self.record_times;
         outcome.service = Some(self.summary);

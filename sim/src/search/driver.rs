@@ -272,7 +272,9 @@ pub async fn rerun(job: &SimJob, options: ProcessOptions<'_>) -> std::io::Result
     let scratch = ReportDir::new()?;
     let mut running = start(job, 0, options, &scratch)?;
     while !running.has_exited() {
-        time::sleep(Duration::from_millis(2)).await;
+        // Many runs with a service wait at once, and each wakeup costs CPU time.
+        time::sleep((running.started_at.elapsed() / 50).clamp(Duration::from_millis(2), Duration::from_millis(100)))
+            .await;
     }
     Ok(running.outcome(&scratch.disk))
 }

@@ -26,6 +26,10 @@ pub enum Fate {
     Compacted,
     /// The reader processed the record.
     Processed,
+    /// A service got the record, and has no output for it, as without faults.
+    Filtered,
+    /// A service wrote the record to a dead-letter topic instead of its usual output.
+    DeadLettered,
     /// The reader passed the record while it was in the log.
     Skipped,
     /// The record was deleted before the reader got it. That includes a tombstone for a value that it has processed.
@@ -61,7 +65,7 @@ pub struct Tally {
 
 impl Tally {
     /// Counts one more thing, and its fate if there is evidence of one.
-    pub(super) fn add(&mut self, fate: Option<Fate>) {
+    pub fn add(&mut self, fate: Option<Fate>) {
         self.total += 1;
         fate.into_iter().for_each(|fate| self.add_fate(fate));
     }

@@ -1,28 +1,54 @@
-//! Pure. The usual mistakes behind each broken promise, told apart by the requests that the service has sent.
+//! Pure. The cause of a broken promise, as far as the service's requests show it.
 
-use super::Evidence;
+use super::{Evidence, listed};
 use crate::{
-    journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part},
+    journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part, Process},
     oracle::{Breach, Mismatch},
 };
-use protocol::api;
-use protocol::wording::counted_as;
+use protocol::{api, wording::counted_as};
 use scenario::EFFECTS;
 
+/// Why a promise was broken.
+pub struct Cause {
+    pub text: String,
+    /// The change that helps, only if a request shows that the service lacks it.
+    pub cure: Option<&'static str>,
+}
+
+const ACKS_ALL: &str = "Write with acks=all.";
+const IDEMPOTENCE: &str = "Set enable.idempotence=true.";
+const CHECK_SENDS: &str = "Check the result of every send, and after a failure retry or exit before you commit.";
+
+fn cured(text: String, cure: &'static str) -> Cause {
+    Cause { text, cure: Some(cure) }
+}
+
+fn uncured(text: impl Into<String>) -> Cause {
+    Cause { text: text.into(), cure: None }
+}
+
 impl Evidence<'_> {
-    pub(super) fn cause(&self, breach: Breach, id: Option<&str>) -> String {
+    pub(super) fn cause(&self, breach: Breach, id: Option<&str>) -> Cause {
         let id = id.unwrap_or_default();
+        let is_retried = self.comparison.retried.iter().any(|retried| retried.id == id);
         match breach {
-            Breach::Lost => self.why_write_was_lost(id).unwrap_or_else(|| self.why_input_was_skipped(id)),
-            Breach::Retried => self.why_retried(id),
-            Breach::Duplicated if self.comparison.retried.iter().any(|retried| retried.id == id) => {
-                self.why_retried(id)
+            Breach::Lost => {
+                self.why_skipped(id).or_else(|| self.why_write_was_lost(id)).unwrap_or_else(|| self.why_unwritten(id))
             }
-            Breach::Duplicated => self.why_reprocessed(id),
+            Breach::Retried | Breach::Duplicated if is_retried => self.why_retried(id),
+            Breach::Retried | Breach::Duplicated => self.why_reprocessed(id),
             Breach::Reordered => self.why_reordered(id),
-            Breach::AbortedRead => "The service has processed a record whose transaction was aborted.".into(),
-            Breach::Check => self.why_check_failed(),
-            Breach::Stalled => self.why_stalled(),
+            Breach::AbortedRead if self.journal.reads_uncommitted => cured(
+                "The service fetches with read_uncommitted, and has processed a record whose transaction was aborted."
+                    .into(),
+                "Set isolation.level=read_committed.",
+            ),
+            Breach::AbortedRead => uncured(
+                "The service fetches with read_committed, but its client library has not left out a record whose \
+                 transaction was aborted.",
+            ),
+            Breach::Check => uncured(self.why_check_failed()),
+            Breach::Stalled => uncured(self.why_stalled()),
         }
     }
 
@@ -30,41 +56,45 @@ impl Evidence<'_> {
         self.journal.exchanges().any(|(_, exchange)| is_match(exchange))
     }
 
-    /// Returns the first commit that has passed an input. One without a response may have taken effect too.
-    fn commit_of(&self, id: &str) -> Option<&Entry> {
+    fn received_by(&self, id: &str) -> Vec<Process> {
+        let is_received = |it: &Exchange| it.kind == ExchangeKind::Read && it.fate == Fate::Delivered;
+        let reads = self.journal.exchanges().filter(|(_, it)| is_received(it) && !(it.is_hit && it.error.is_some()));
+        reads.filter(|(_, exchange)| exchange.part_with(id).is_some()).map(|(entry, _)| entry.process).collect()
+    }
+
+    /// Returns the starts and the rewinds in the partition of an input: the entry, its offset and the committed one.
+    fn seeks(&self, id: &str) -> impl Iterator<Item = (&Entry, i64, i64)> {
+        let own = self.journal.written.get(id).map(|input| input.tp());
+        self.journal.entries.iter().filter_map(move |entry| match &entry.what {
+            EntryKind::FetchesFrom { tp, offset, committed } if own.as_ref() == Some(tp) => {
+                Some((entry, *offset, *committed))
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns the start behind an input that was not committed, and the committed offset.
+    fn start_behind(&self, id: &str) -> Option<(&Entry, i64)> {
         let input = self.journal.written.get(id)?;
-        let passes = |exchange: &Exchange| {
-            let passes = |part: &Part| {
-                part.tp == input.tp()
-                    && part.offset > input.offset
-                    && part.error.is_none()
-                    && exchange.fate != Fate::Held
-            };
-            matches!(exchange.kind, ExchangeKind::Offsets { .. }) && exchange.parts.iter().any(passes)
-        };
-        self.journal.exchanges().find(|(_, exchange)| passes(exchange)).map(|(entry, _)| entry)
+        let mut skips = self.seeks(id).filter(|(_, offset, committed)| (*committed..*offset).contains(&input.offset));
+        let was_committed = |at| self.journal.commit_of(id).is_some_and(|commit| commit.at < at);
+        skips.find(|(entry, ..)| !was_committed(entry.at)).map(|(entry, _, committed)| (entry, committed))
     }
 
     /// Returns whether a process has asked for the end of an input's partition, and has started behind the input.
     pub(super) fn was_skipped_by_reset(&self, id: &str) -> bool {
-        let Some(input) = self
-            .journal
-            .written
-            .get(id)
-            .filter(|_| self.commit_of(id).is_none_or(|it| !self.received_by(id).contains(&it.process)))
-        else {
-            return false;
-        };
-        let has_reset = |process| {
-            let mut own = self.journal.exchanges().filter(|(entry, _)| entry.process == process);
-            own.any(|(_, it)| it.kind == ExchangeKind::ResetToEnd && it.parts.iter().any(|part| part.tp == input.tp()))
-        };
-        self.journal.entries.iter().any(|entry| match &entry.what {
-            EntryKind::FetchesFrom(tp, offset) => {
-                *tp == input.tp() && *offset > input.offset && has_reset(entry.process)
-            }
-            _ => false,
+        self.start_behind(id).is_some_and(|(start, _)| {
+            let mut own = self.journal.exchanges().filter(|(entry, _)| entry.process == start.process);
+            own.any(|(_, exchange)| exchange.kind == ExchangeKind::ResetToEnd)
         })
+    }
+
+    /// Returns a clause about the last fault that a process has met before an entry, or nothing.
+    fn after_hit(&self, entry: &Entry) -> String {
+        let own = self.journal.entries.iter().rev().filter(|it| it.process == entry.process && it.at <= entry.at);
+        let mut hits =
+            own.filter_map(|it| if let EntryKind::Hit(api, how) = &it.what { Some((api, how)) } else { None });
+        hits.next().map_or(String::new(), |(api, effect)| format!(" It does so when {} {effect}.", api.name))
     }
 
     /// Returns whether an entry commits the offset of an input itself, although its process has written its output.
@@ -77,113 +107,166 @@ impl Evidence<'_> {
             && self.journal.writes_of(id).any(|(write, ..)| write.process == entry.process && write.at < entry.at)
     }
 
-    /// Explains the loss of an output that has reached a broker.
-    fn why_write_was_lost(&self, id: &str) -> Option<String> {
-        let Mismatch { topic, actual, .. } = self.comparison.lost.first()?;
-        let (entry, exchange, part) = self.journal.writes_of(id).rfind(|(.., part)| *part.tp.topic == **topic)?;
-        let ExchangeKind::Write { acks, is_transactional, .. } = exchange.kind else { return None };
-        let accepted =
-            self.journal.writes_of(id).filter(|(_, it, part)| *part.tp.topic == **topic && it.has_accepted(part));
-        let accepted = accepted.flat_map(|(.., part)| &part.ids).filter(|own| *own == id).count();
-        Some(match part.error {
-            // The missing output is one that was never sent.
-            _ if exchange.has_accepted(part) && accepted <= *actual as usize => return None,
-            Some(error) if exchange.fate == Fate::Delivered => {
-                format!("The write of {id} failed with {}, and the service went on without it.", error.name())
-            }
-            _ if acks >= 0 && exchange.has_accepted(part) => {
-                format!("{id} was written with acks={acks}, and the leader failed before a follower had copied it.")
-            }
-            _ if is_transactional && exchange.has_accepted(part) => {
-                format!("The transaction with the output of {id} was aborted, but its input was not processed again.")
-            }
-            _ if exchange.has_accepted(part) => format!(
-                "The cluster had acknowledged {id}, and lost it: the faults exceeded what its replicas tolerate."
+    /// Returns a write of other records that the broker has accepted with the same producer id, epoch and sequence as a
+    /// later write of this one.
+    pub(super) fn write_with_same_sequence(&self, id: &str) -> Option<(&Entry, &Part)> {
+        self.journal.writes_of(id).filter(|(.., part)| part.sequence.is_some()).find_map(|(write, _, own)| {
+            let is_twin = |part: &&Part| (&part.tp, part.sequence) == (&own.tp, own.sequence) && part.ids != own.ids;
+            self.journal.exchanges().filter(|(entry, _)| entry.at <= write.at).find_map(|(entry, exchange)| {
+                Some((entry, exchange.parts.iter().find(is_twin).filter(|part| exchange.has_accepted(part))?))
+            })
+        })
+    }
+
+    /// Explains the loss of an input that a process has jumped over.
+    fn why_skipped(&self, id: &str) -> Option<Cause> {
+        let ((start, committed), tp) = (self.start_behind(id)?, self.journal.written.get(id)?.tp());
+        let has_offset = committed > 0 || self.service.committed_offsets;
+        let when = self.after_hit(start);
+        Some(match self.was_skipped_by_reset(id) {
+            true if has_offset => uncured(format!(
+                "The group had committed offset {committed} of {tp}, but the service asked for the end of the partition \
+                 and started there.{when}"
+            )),
+            true => cured(
+                format!("The group had no committed offset for {tp}, so the service started again at its end."),
+                "Set auto.offset.reset=earliest. If the group always has offsets, search with --committed-offsets.",
             ),
-            _ if self.journal.is_alive(entry.process) => {
-                format!("The write of {id} got no response, and the service went on without it.")
+            false => uncured(format!("The service resumed {tp} after {id}, although it had not finished that.{when}")),
+        })
+    }
+
+    /// Explains the loss of an output that the service has sent, or may have.
+    fn why_write_was_lost(&self, id: &str) -> Option<Cause> {
+        let Mismatch { topic, actual, .. } = self.comparison.lost.first()?;
+        let is_there = |part: &Part| *part.tp.topic == **topic;
+        if self.has_sent(|it| matches!(it.kind, ExchangeKind::Write { acks: 0, .. }) && it.parts.iter().any(is_there)) {
+            let text = format!("The service writes with acks=0, so it could not learn that {id} was not stored.");
+            return Some(cured(text, ACKS_ALL));
+        }
+        let writes = || self.journal.writes_of(id).filter(|(.., part)| is_there(part));
+        let (entry, exchange, part) = writes().next_back()?;
+        let ExchangeKind::Write { acks, is_transactional, .. } = exchange.kind else { return None };
+        let accepted = writes().filter(|(_, it, part)| it.has_accepted(part)).flat_map(|(.., part)| &part.ids);
+        let is_accepted = accepted.filter(|own| *own == id).count() > *actual as usize;
+        Some(match (part.error, self.write_with_same_sequence(id)) {
+            (_, Some((_, twin))) if is_accepted => uncured(format!(
+                "The client library sent {id} with the sequence number that it had used for {}. The broker took it for a \
+                 retry, as Kafka does, and acknowledged it without storing it.",
+                listed(&twin.ids)
+            )),
+            _ if is_accepted && acks == 1 => cured(
+                format!("{id} was written with acks=1, and the leader failed before a follower had copied it."),
+                ACKS_ALL,
+            ),
+            _ if is_accepted && is_transactional => uncured(format!(
+                "The transaction with the output of {id} was aborted, but its input was not processed again."
+            )),
+            _ if is_accepted => uncured(format!(
+                "The cluster had acknowledged {id} with acks=all, and no longer has it. See whether the faults exceed \
+                 what its replicas tolerate."
+            )),
+            // The missing output is one that was never sent.
+            _ if exchange.has_accepted(part) => return None,
+            (Some(error), _) if exchange.fate == Fate::Delivered && self.went_on_after(entry, id) => cured(
+                format!("The write of {id} failed with {}, and the service went on without it.", error.name()),
+                CHECK_SENDS,
+            ),
+            _ if self.journal.is_alive(entry.process) && self.went_on_after(entry, id) => {
+                cured(format!("The write of {id} got no response, and the service went on without it."), CHECK_SENDS)
             }
             _ => return None,
         })
     }
 
-    fn why_input_was_skipped(&self, id: &str) -> String {
-        let Some(input) = self.journal.written.get(id) else {
-            return format!("The service counted {id} as sent before the broker had acknowledged it.");
-        };
-        let commit = self.commit_of(id);
-        let is_rebalanced = |commit: &Entry| {
-            let own =
-                self.journal.exchanges().filter(|(entry, _)| entry.process == commit.process && entry.at > input.at);
-            own.into_iter().any(|(_, exchange)| exchange.api.key == api::JOIN_GROUP)
-        };
-        let is_after_restart = |commit: &Entry| {
-            self.received_by(id).iter().any(|it| it.instance == commit.process.instance && *it != commit.process)
-        };
-        match commit.filter(|commit| self.received_by(id).contains(&commit.process)) {
-            None if self.was_skipped_by_reset(id) => format!(
-                "The group had no committed offset for {}, so the service started again at its end.",
-                input.tp()
-            ),
-            None => format!("The service resumed {} after {id}, although it had not finished that record.", input.tp()),
-            Some(commit) if is_after_restart(commit) && self.journal.is_alive(commit.process) => {
-                format!("The service received {id} again after a restart, and committed it without an output.")
-            }
-            Some(commit) if is_rebalanced(commit) && self.journal.is_alive(commit.process) => {
-                format!("The service committed {id} around a rebalance, and never finished it.")
-            }
-            Some(commit) if self.journal.is_alive(commit.process) => {
-                format!("The service committed {id} and kept running, but never wrote its output.")
-            }
-            Some(_) => format!(
-                "The service committed the offset of {id} before its output was stored, and then its process ended."
-            ),
-        }
+    /// Returns whether the service has given up a write, and has not merely ended while it was retrying.
+    fn went_on_after(&self, write: &Entry, id: &str) -> bool {
+        self.journal.is_alive(write.process) || self.journal.commit_of(id).is_none_or(|commit| commit.at >= write.at)
     }
 
-    fn received_by(&self, id: &str) -> Vec<crate::journal::Process> {
-        let reads =
-            self.journal.exchanges().filter(|(_, it)| it.kind == ExchangeKind::Read && it.fate == Fate::Delivered);
-        reads.filter(|(_, exchange)| exchange.part_with(id).is_some()).map(|(entry, _)| entry.process).collect()
+    /// Explains the loss of an output that has not reached a broker.
+    fn why_unwritten(&self, id: &str) -> Cause {
+        let Some(input) = self.journal.written.get(id) else {
+            return uncured(format!("The service counted {id} as sent before the broker had acknowledged it."));
+        };
+        let received_by = self.received_by(id);
+        let Some(commit) = self.journal.commit_of(id).filter(|commit| received_by.contains(&commit.process)) else {
+            return uncured(format!("The service moved past {id} in {} without having fetched it.", input.tp()));
+        };
+        let mut later = self.journal.exchanges().filter(|(it, _)| it.process == commit.process && it.at > input.at);
+        let when = self.after_hit(commit);
+        if !self.journal.is_alive(commit.process) {
+            let text = format!("The service committed {id} before its output was stored, and then its process ended.");
+            cured(text + &when, "Commit a record only when its output is acknowledged or stored.")
+        } else if received_by.iter().any(|it| it.instance == commit.process.instance && *it != commit.process) {
+            uncured(format!(
+                "The service received {id} again after a restart, and committed it without an output.{when}"
+            ))
+        } else if later.any(|(_, exchange)| exchange.api.key == api::JOIN_GROUP) {
+            uncured(format!("The service committed {id} around a rebalance, and never finished it.{when}"))
+        } else {
+            uncured(format!("The service committed {id} and kept running, but never wrote its output.{when}"))
+        }
     }
 
     fn is_written_without_idempotence(&self, id: &str) -> bool {
         self.journal.writes_of(id).any(|(_, it, _)| matches!(it.kind, ExchangeKind::Write { is_idempotent: false, .. }))
     }
 
-    fn why_retried(&self, id: &str) -> String {
-        if self.is_written_without_idempotence(id) {
-            return format!("The producer retried a write of {id} that had succeeded, and is not idempotent.");
-        }
-        format!("The service itself processed {id} again after an error, although the first attempt had taken effect.")
+    /// Returns whether a write of an id has failed, as far as the service could see.
+    fn has_write_failed(&self, id: &str) -> bool {
+        self.journal.writes_of(id).any(|(_, exchange, part)| part.error.is_some() || exchange.fate != Fate::Delivered)
     }
 
-    fn why_reprocessed(&self, id: &str) -> String {
+    fn why_retried(&self, id: &str) -> Cause {
+        if self.is_written_without_idempotence(id) && self.has_write_failed(id) {
+            let text = format!("The producer retried a write of {id} that had succeeded, and is not idempotent.");
+            return cured(text, IDEMPOTENCE);
+        }
+        uncured(format!("The service itself processed {id} again, although the first attempt had taken effect."))
+    }
+
+    fn why_reprocessed(&self, id: &str) -> Cause {
         let is_transactional = |it: &Exchange| matches!(it.kind, ExchangeKind::Write { is_transactional: true, .. });
         let is_unfenced = |it: &Exchange| it.kind == ExchangeKind::Offsets { is_fenced: false };
         let again = format!("The service processed {id} again, because its progress was not saved");
-        let never_reaches_end = self.journal.partitions.values().all(|it| it.end == 0 || it.committed == it.end - 1);
-        if never_reaches_end && self.journal.entries.iter().any(|entry| self.commits_at(entry, id)) {
-            format!("The service commits the offset of its last record, so it resumed at {id} and not after it.")
-        } else if self.comparison.duplicated.first().is_some_and(|first| first.topic == EFFECTS) {
-            format!("{again} when the effect took place. Kafka cannot undo an effect outside it.")
+        let never_reaches_end = self.journal.partitions.values().all(|it| it.end == 0 || it.committed() == it.end - 1);
+        let own = self.journal.written.get(id).map_or(-1, |input| input.offset);
+        let first = self.comparison.duplicated.first();
+        if first.is_some_and(|first| first.expected == 0) {
+            uncured(format!("The service has written an output for {id}, which it leaves out without faults."))
+        } else if let Some((entry, offset, committed)) =
+            self.seeks(id).find(|(_, from, to)| (*from..*to).contains(&own))
+        {
+            let when = self.after_hit(entry);
+            uncured(format!("The service went back to offset {offset}, below the committed offset {committed}.{when}"))
+        } else if never_reaches_end && self.journal.entries.iter().any(|entry| self.commits_at(entry, id)) {
+            let text = format!("The service commits the offset of its last record, so it resumed at {id}.");
+            cured(text, "Commit the offset of the last processed record plus one.")
+        } else if first.is_some_and(|first| first.topic == EFFECTS) {
+            uncured(format!("{again} when the effect took place. Kafka cannot undo an effect outside it."))
         } else if !self.has_sent(is_transactional) {
-            format!("{again} when the output was written. Without transactions, Kafka delivers at least once.")
+            let text =
+                format!("{again} when the output was written. Without transactions, Kafka delivers at least once.");
+            cured(text, "Write the output and the offsets in one transaction.")
         } else if !self.has_sent(|exchange| exchange.api.key == api::TXN_OFFSET_COMMIT) {
-            format!("{again} when the transaction committed: the offsets are not part of it.")
-        } else if self.has_sent(|exchange| exchange.api.key == api::TXN_OFFSET_COMMIT && is_unfenced(exchange)) {
-            format!("An instance committed {id} after it had lost the partition: its offsets name no group generation.")
+            let text = format!("{again} when the transaction committed: the offsets are not part of it.");
+            cured(text, "Send the offsets to the transaction.")
+        } else if self.service.clients > 1
+            && self.has_sent(|it| it.api.key == api::TXN_OFFSET_COMMIT && is_unfenced(it))
+        {
+            let text = format!("An instance committed {id} after it had lost the partition: it names no generation.");
+            cured(text, "Send the offsets with the consumer's current group metadata (KIP-447).")
         } else {
-            format!("Two transactions with the output of {id} have committed.")
+            uncured(format!("Two transactions with the output of {id} have committed."))
         }
     }
 
-    fn why_reordered(&self, id: &str) -> String {
-        let has_failed = self.journal.writes_of(id).any(|(_, exchange, part)| !exchange.has_accepted(part));
-        if has_failed && self.is_written_without_idempotence(id) {
-            return format!("The write of {id} failed, and a later request overtook its retry.");
+    fn why_reordered(&self, id: &str) -> Cause {
+        if self.has_write_failed(id) && self.is_written_without_idempotence(id) {
+            return cured(format!("The write of {id} failed, and a later request overtook its retry."), IDEMPOTENCE);
         }
-        format!("The service went on to later records while {id} was still in progress, or had failed.")
+        uncured(format!("The service went on to later records while {id} was still in progress, or had failed."))
     }
 
     fn why_check_failed(&self) -> String {

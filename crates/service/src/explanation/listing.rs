@@ -21,6 +21,10 @@ impl Evidence<'_> {
             return all[all.len().saturating_sub(HEAD_LINES)..].to_vec();
         };
         let mut lines: Vec<String> = self.concerning(id, since_start).map(|entry| self.line(entry, Some(id))).collect();
+        // Of the retries in an outage, the first says it all.
+        lines.dedup_by(|line, earlier| {
+            line.split_once(" s ").map(|it| it.1) == earlier.split_once(" s ").map(|it| it.1)
+        });
         if lines.len() > HEAD_LINES + TAIL_LINES + 1 {
             let omitted = HEAD_LINES..lines.len() - TAIL_LINES;
             lines.splice(omitted.clone(), [format!("{:>9}  {} more", "...", omitted.len())]);
@@ -29,13 +33,13 @@ impl Evidence<'_> {
     }
 
     fn concerning<'a>(&'a self, id: &'a str, all: impl Iterator<Item = &'a Entry>) -> impl Iterator<Item = &'a Entry> {
-        let input = self.journal.written.get(id);
+        let (input, twin) = (self.journal.written.get(id), self.write_with_same_sequence(id).map(|(entry, _)| entry));
         // The processes that have the record and have not committed it, and those that have it in an open transaction.
         let (mut holding, mut open) = (SortedSet::<Process>::new(), SortedSet::<Process>::new());
         all.filter(move |entry| {
             let exchange = match &entry.what {
                 EntryKind::Exchange(exchange) => exchange,
-                EntryKind::FetchesFrom(tp, _) => return input.is_some_and(|input| input.tp() == *tp),
+                EntryKind::FetchesFrom { tp, .. } => return input.is_some_and(|input| input.tp() == *tp),
                 _ => return true,
             };
             let is_own = |part: &&Part| input.is_some_and(|input| input.tp() == part.tp);
@@ -43,9 +47,11 @@ impl Evidence<'_> {
                 exchange.parts.iter().find(is_own).filter(|part| Some(part.offset) > input.map(|it| it.offset));
             let stops_at = self.commits_at(entry, id) && passes.is_none();
             let is_relevant = match exchange.kind {
+                _ if exchange.is_hit => true,
                 ExchangeKind::Incidental => false,
                 // It is the trigger of a kill, or was held until one.
                 _ if exchange.fate == Fate::Held => true,
+                ExchangeKind::Write { .. } if twin.is_some_and(|twin| std::ptr::eq(twin, *entry)) => true,
                 ExchangeKind::Read | ExchangeKind::Write { .. } if exchange.part_with(id).is_none() => false,
                 ExchangeKind::Read => holding.insert(entry.process) | true,
                 ExchangeKind::Write { .. } => true,
@@ -74,7 +80,14 @@ impl Evidence<'_> {
             EntryKind::Note(description) => (Some("gregor"), description.clone()),
             EntryKind::Started => (None, "starts".into()),
             EntryKind::Exited(exit) => (None, exit.to_string()),
-            EntryKind::FetchesFrom(tp, offset) => (None, format!("fetches {tp} from offset {offset}")),
+            EntryKind::Hit(api, effect) => {
+                (Some("FAULT"), format!("{} of service {} {effect}", api.name, entry.process.instance))
+            }
+            EntryKind::FetchesFrom { tp, offset, committed } => {
+                let differs = *committed > 0 && committed != offset;
+                let committed = if differs { format!(", although {committed} is committed") } else { String::new() };
+                (None, format!("fetches {tp} from offset {offset}{committed}"))
+            }
             EntryKind::Exchange(exchange) => (None, self.describe_exchange(exchange, id)),
         };
         let actor = actor.map_or_else(|| format!("service {}", entry.process.instance), str::to_owned);
@@ -97,7 +110,12 @@ impl Evidence<'_> {
             }
             ExchangeKind::Write { acks, .. } => {
                 let acks = if acks < 0 { String::new() } else { format!(" with acks={acks}") };
-                each(&|part| format!("{} to {}", listed(&part.ids), part.tp)) + &acks
+                let is_reused = id.is_some_and(|id| self.write_with_same_sequence(id).is_some());
+                let sequence = |part: &Part| match part.sequence.filter(|_| is_reused) {
+                    Some((.., sequence)) => format!(" with sequence {sequence}"),
+                    None => String::new(),
+                };
+                each(&|part| format!("{} to {}{}", listed(&part.ids), part.tp, sequence(part))) + &acks
             }
             ExchangeKind::Offsets { is_fenced } => {
                 let is_remarkable = !is_fenced && exchange.api.key == api::TXN_OFFSET_COMMIT;

@@ -4,7 +4,7 @@
 use super::{
     Shared,
     faults::MessageKey,
-    now,
+    instance, now,
     traffic::{Message, RequestNote},
 };
 use crate::{
@@ -108,15 +108,16 @@ impl Note {
     /// Returns the key of the request, or of its response once that has been read.
     fn key(&self) -> MessageKey {
         // A consumer polls all the time, so only a response with records says anything.
-        let is_empty_fetch = self.key.api == api::FETCH && self.answered.get().is_some_and(|it| it.entry.is_none());
-        MessageKey { is_unrelated: self.key.is_unrelated || is_empty_fetch, ..self.key.clone() }
+        let is_empty_fetch = self.key.api.key == api::FETCH && self.answered.get().is_some_and(|it| it.entry.is_none());
+        let entry = self.answered.get().unwrap_or(&self.request).entry;
+        MessageKey { is_unrelated: self.key.is_unrelated || is_empty_fetch, entry, ..self.key.clone() }
     }
 }
 
 impl ServiceConnection {
     /// Counts a message, and holds it while the timeline reacts and while a fault says so.
-    async fn pass(&self, direction: Direction, key: &MessageKey, entry: Option<usize>) {
-        let (shared, instance, api) = (&self.shared, key.instance, key.api);
+    async fn pass(&self, direction: Direction, key: &MessageKey) {
+        let (shared, instance, api) = (&self.shared, key.process.instance, key.api.key);
         let (has_begun, is_awaited) = {
             let state = shared.state.lock();
             (state.began_at.is_some(), state.traffic.is_awaited(direction, api))
@@ -124,7 +125,7 @@ impl ServiceConnection {
         if has_begun && !key.is_unrelated {
             let gate = if is_awaited { Some(shared.gate.lock().await) } else { None };
             shared.update(|state| {
-                let exchange = entry.and_then(|entry| state.journal.exchange_mut(entry));
+                let exchange = key.entry.and_then(|entry| state.journal.exchange_mut(entry));
                 state.traffic.add(direction, api, instance, exchange.as_deref());
             });
             if gate.is_some() {
@@ -176,16 +177,21 @@ impl Interceptor for ServiceConnection {
             state.requests.push((now(), Arc::downgrade(&unanswered)));
             let names = &self.shared.topic_names.lock();
             let request = Message { at: now(), process: self.process, api: head.api, body, names };
-            state.traffic.on_request(&mut state.journal, request)
+            state.traffic.on_request(&mut state.journal, request, &subjects)
         });
         let key = MessageKey {
-            api: head.api_key,
-            instance: self.process.instance,
+            api: head.api,
+            process: self.process,
+            entry: request.entry,
             subjects,
             is_unrelated: request.is_unrelated,
         };
         let in_flight = request.entry.filter(|_| !request.is_incidental).map(|_| self.shared.in_flight.clone());
-        self.pass(Direction::Request, &key, request.entry).await;
+        self.pass(Direction::Request, &key).await;
+        let claim = self.shared.state.lock().take_claim(&key);
+        if let Some(claim) = claim {
+            Box::pin(instance::make_true(&self.shared, claim, &key)).await;
+        }
         if let Some(entry) = request.entry {
             self.shared.state.lock().journal.forward(now(), entry);
         }
@@ -196,7 +202,7 @@ impl Interceptor for ServiceConnection {
         let Some(note) = note else { return };
         let entry = self.read_response(note, head, frame).entry;
         let _in_flight = entry.filter(|_| !note.request.is_incidental).map(|_| self.shared.in_flight.clone());
-        self.pass(Direction::Response, &note.key(), entry).await;
+        self.pass(Direction::Response, &note.key()).await;
     }
 
     fn fire(&self, note: &Self::Note, has_effect: &dyn Fn(When, &Effect, &Selection) -> bool) -> Option<FiredFault> {
@@ -213,7 +219,7 @@ impl Interceptor for ServiceConnection {
                 (exchange.fate, exchange.error) = (Fate::Delivered, error);
                 match exchange.kind {
                     ExchangeKind::Incidental => return,
-                    ExchangeKind::Read => {
+                    ExchangeKind::Read if error.is_none() || !exchange.is_hit => {
                         let parts = exchange.parts.clone();
                         state.journal.deliver(now(), self.process, &parts);
                     }

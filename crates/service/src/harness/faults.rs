@@ -1,14 +1,19 @@
 //! Starts and ends the faults of a service.
 
-use super::{Shared, State, instance::InstanceAction};
-use crate::gateway::{HostCommand, ProcessSignal};
-use protocol::api::{self, ApiKey};
+use super::{Shared, State, instance::InstanceAction, now};
+use crate::{
+    gateway::{HostCommand, ProcessSignal, TOOLS},
+    journal::Process,
+};
+use protocol::api::{self, Api, ApiKey};
 use proxy::{
     Direction, Effect, When,
     rejection::{self, Rejection, Selection},
     subjects::Subjects,
 };
-use scenario::{NodeSelector, Step, StepAction, StepFault, TimeSpan, TimelineStep, WorkloadKind, fault::TargetKind};
+use scenario::{
+    ErrorClaim, NodeSelector, Step, StepAction, StepFault, TimeSpan, TimelineStep, WorkloadKind, fault::TargetKind,
+};
 use sim::external::StartedFault;
 use std::time::Duration;
 
@@ -23,8 +28,10 @@ struct MessageFilter {
 /// A request, or its response.
 #[derive(Clone)]
 pub struct MessageKey {
-    pub api: ApiKey,
-    pub instance: usize,
+    pub api: &'static Api,
+    pub process: Process,
+    /// Its index in the journal, if it concerns the input.
+    pub entry: Option<usize>,
     pub subjects: Subjects,
     /// Whether it has nothing to do with the input. Only a fault that names its topic affects it.
     pub is_unrelated: bool,
@@ -32,8 +39,8 @@ pub struct MessageKey {
 
 impl MessageFilter {
     fn matches(&self, message: &MessageKey) -> bool {
-        self.api == message.api
-            && self.instance.is_none_or(|own| own == message.instance)
+        self.api == message.api.key
+            && self.instance.is_none_or(|own| own == message.process.instance)
             && self.selection.matches(&message.subjects)
             && (self.selection.topic.is_some() || !message.is_unrelated)
     }
@@ -50,12 +57,24 @@ pub struct Hold {
     has_fired: bool,
 }
 
-/// A fault that waits for one message.
+/// A fault that waits for a message.
 pub struct ArmedFault {
     step: usize,
     filter: MessageFilter,
     when: When,
     effect: Effect,
+    /// What is still to be done to the cluster before the message gets its error.
+    claim: ErrorClaim,
+    /// For how long the following messages get it too. Zero unless it is an outage.
+    lasts: Duration,
+    /// The process of the first message, the time of that, and of the latest.
+    hit: Option<(Process, Duration, Duration)>,
+}
+
+impl ArmedFault {
+    fn is_over(&self, state: &State) -> bool {
+        self.hit.is_some_and(|(process, first, _)| now() >= first + self.lasts || !state.journal.is_alive(process))
+    }
 }
 
 impl State {
@@ -63,26 +82,65 @@ impl State {
     pub(super) fn meet_hold(&mut self, direction: Direction, message: &MessageKey) -> Option<(usize, Duration)> {
         let applies = |hold: &&mut Hold| !hold.has_ended && hold.direction == direction && hold.filter.matches(message);
         let hold = self.holds.iter_mut().filter(applies).max_by_key(|hold| hold.delay)?;
-        hold.has_fired = true;
+        if !std::mem::replace(&mut hold.has_fired, true) {
+            self.journal.hit(now(), message.process, (message.api, message.entry), "is delayed".into());
+        }
         Some((hold.fault, hold.delay))
     }
 
-    /// Removes the first armed fault that has an effect on a message, and returns that effect.
+    /// Returns what the error that a request is about to get says of the cluster, unless that has been made true.
+    pub(super) fn take_claim(&mut self, request: &MessageKey) -> Option<ErrorClaim> {
+        let armed = self.armed.iter_mut().find(|it| it.claim != ErrorClaim::Nothing && it.filter.matches(request))?;
+        Some(std::mem::replace(&mut armed.claim, ErrorClaim::Nothing))
+    }
+
+    /// Keeps a request, and those like it, from an error that could not be made true. Its step has then not happened.
+    pub(super) fn disarm(&mut self, request: &MessageKey) {
+        let unmet = self.armed.iter_mut().filter(|it| it.hit.is_none() && it.filter.matches(request));
+        unmet.for_each(|armed| armed.filter.instance = Some(TOOLS));
+    }
+
+    /// Returns the effect of the first armed fault that has one on a message.
     pub(super) fn fire(
         &mut self,
         message: &MessageKey,
         has_effect: &dyn Fn(When, &Effect, &Selection) -> bool,
     ) -> Option<Effect> {
-        let applies =
-            |it: &ArmedFault| it.filter.matches(message) && has_effect(it.when, &it.effect, &Selection::default());
-        let index = self.armed.iter().position(applies)?;
-        Some(self.armed.remove(index).effect)
+        let applies = |it: &ArmedFault| {
+            !it.is_over(self) && it.filter.matches(message) && has_effect(it.when, &it.effect, &Selection::default())
+        };
+        let (at, index) = (now(), self.armed.iter().position(applies)?);
+        let armed = &mut self.armed[index];
+        let (process, first, _) = armed.hit.unwrap_or((message.process, at, at));
+        if armed.hit.replace((process, first, at)).is_none() {
+            let mut effect = "loses its response".to_owned();
+            if let Effect::Error(Rejection { code, .. }) = &armed.effect {
+                effect = format!("gets {}", code.name());
+                let is_permanent = !code.is_retriable() && ErrorClaim::of(*code) != ErrorClaim::MemberRemoved;
+                self.may_stop.extend(is_permanent.then_some(process));
+            }
+            self.journal.hit(at, process, (message.api, message.entry), effect);
+            self.journal.grace += armed.lasts;
+        }
+        self.journal.progress(at);
+        Some(armed.effect.clone())
     }
 
     /// Returns the steps whose fault no message has met.
     pub(super) fn steps_without_effect(&self) -> Vec<usize> {
         let idle_holds = self.holds.iter().filter(|hold| !hold.has_fired).map(|hold| hold.step);
-        idle_holds.chain(self.armed.iter().map(|armed| armed.step)).collect()
+        idle_holds.chain(self.armed.iter().filter(|armed| armed.hit.is_none()).map(|armed| armed.step)).collect()
+    }
+
+    pub(super) fn is_in_outage(&self) -> bool {
+        self.armed.iter().any(|armed| armed.hit.is_some() && !armed.is_over(self))
+    }
+
+    /// Returns whether a process was still sending its writes in the last quarter of an outage, and has survived it.
+    pub(super) fn has_outlasted_outage(&self) -> bool {
+        self.armed.iter().filter(|armed| armed.filter.api == api::PRODUCE).any(|ArmedFault { hit, lasts, .. }| {
+            hit.is_some_and(|(process, first, last)| last > first + *lasts * 3 / 4 && self.journal.is_alive(process))
+        })
     }
 }
 
@@ -144,6 +202,21 @@ impl Shared {
         Ok(description)
     }
 
+    /// Restarts the processes that have had a permanent error, as an operator would once they have stopped working.
+    /// Returns whether there were any.
+    pub(super) fn restart_stopped(&self, state: &mut State) -> bool {
+        let mut stopped = std::mem::take(&mut state.may_stop);
+        stopped.retain(|process| state.journal.is_alive(*process) && !state.journal.has_passed_all());
+        for Process { instance, .. } in stopped.iter().copied() {
+            state.instances[instance].has_been_stopped = true;
+            state.sever(instance);
+            state.journal.note(now(), format!("restarts service {instance}, which has stopped after its error"));
+            state.disturb();
+            self.command(HostCommand::Signal { instance, signal: ProcessSignal::Kill });
+        }
+        !stopped.is_empty()
+    }
+
     pub(super) fn end_fault(&self, state: &mut State, fault: usize) {
         state.holds.iter_mut().filter(|hold| hold.fault == fault).for_each(|hold| hold.has_ended = true);
         for (instance, own) in state.instances.iter_mut().enumerate() {
@@ -152,7 +225,7 @@ impl Shared {
                 self.command(HostCommand::Signal { instance, signal: ProcessSignal::Continue });
                 // It must show that it still works, which also waits for whatever a zombie does first.
                 state.journal.release(instance);
-                state.journal.note(super::now(), format!("resumes service {instance}"));
+                state.journal.note(now(), format!("resumes service {instance}"));
             }
         }
     }
@@ -168,10 +241,14 @@ fn inject_message_fault(
     let filter = MessageFilter { api: api.key, instance, selection: selection.clone() };
     let whose = instance.map_or("the service".into(), |instance| format!("service {instance}"));
     let whose = whose + &step.topic.as_ref().map_or(String::new(), |topic| format!(" for '{topic}'"));
-    let mut arm = |when, effect| state.armed.push(ArmedFault { step: index, filter: filter.clone(), when, effect });
+    let lasts = step.duration.unwrap_or_default();
+    let mut arm = |when, effect, claim| {
+        let (step, filter, lasts) = (index, filter.clone(), lasts.0);
+        state.armed.push(ArmedFault { step, filter, when, effect, claim, lasts, hit: None });
+    };
     match step.fault.as_deref().unwrap_or_default() {
         "lose-response" => {
-            arm(When::After, Effect::Close);
+            arm(When::After, Effect::Close, ErrorClaim::Nothing);
             Ok(format!("lose a response to {} of {whose}", api.name))
         }
         "reject-request" if !rejection::only_reads(api) && !rejection::can_withhold(api, step.topic.is_some()) => {
@@ -179,8 +256,13 @@ fn inject_message_fault(
         }
         "reject-request" => {
             let code = step.error_code().expect("the scenario was validated");
-            arm(When::Before, Effect::Error(Rejection { code, selection }));
-            Ok(format!("reject a {} of {whose} with {}", api.name, code.name()))
+            let claim = ErrorClaim::of(code);
+            let when = if claim == ErrorClaim::Appended { When::After } else { When::Before };
+            arm(when, Effect::Error(Rejection { code, selection }), claim);
+            Ok(match lasts.0.is_zero() {
+                true => format!("reject the next {} of {whose} with {}", api.name, code.name()),
+                false => format!("reject each {} of {whose} with {} for {lasts}", api.name, code.name()),
+            })
         }
         name => {
             let (direction, messages) = if name == "hold-requests" {

@@ -19,6 +19,8 @@ const BATCHES_MAX: usize = 20;
 const STRAGGLER_WAIT: Duration = Duration::from_millis(700);
 /// How long the next batch waits for the commit of the previous one.
 const COMMIT_WAIT: Duration = Duration::from_millis(150);
+/// How long the last batch waits for a fault to meet a message. Heartbeats and automatic commits are more frequent.
+const FAULT_WAIT: Duration = Duration::from_secs(6);
 /// Without lockstep, the records that are due are sent this often.
 const PACE: Duration = Duration::from_millis(10);
 /// No fault may make the input fail.
@@ -68,6 +70,9 @@ pub async fn run(shared: Arc<Shared>, load: Workload, records: Vec<InputRecord>)
         let due = 1 + ((now() - began_at).as_secs_f64() * f64::from(load.rate_per_s)) as usize;
         let count = if load.lockstep { in_lockstep } else { due.saturating_sub(records.len() - rest.len()) };
         let batch = rest.split_off(..count.min(rest.len())).expect("the range is within the slice");
+        if load.lockstep && rest.is_empty() && batch.len() < records.len() {
+            await_faults(&shared).await;
+        }
         let written = match write(&producer, batch).await {
             Ok(written) => written,
             Err(why) => return shared.update(|state| state.give_up(why)),
@@ -76,6 +81,22 @@ pub async fn run(shared: Arc<Shared>, load: Workload, records: Vec<InputRecord>)
         if load.lockstep { await_service(&shared, &written).await } else { time::sleep(PACE).await }
     }
     std::future::pending().await
+}
+
+/// Waits until each fault has met its message and each outage has ended, so that input is left to show the effect.
+async fn await_faults(shared: &Shared) {
+    let mut waited = Duration::ZERO;
+    loop {
+        let (is_in_outage, is_unmet, is_ready) = {
+            let state = shared.state.lock();
+            (state.is_in_outage(), !state.steps_without_effect().is_empty(), state.journal.is_ready(now()))
+        };
+        if !is_in_outage && (!is_unmet || waited >= FAULT_WAIT) {
+            return;
+        }
+        waited += if is_ready { PACE } else { Duration::ZERO };
+        time::sleep(PACE).await;
+    }
 }
 
 /// Waits until the service has received a batch, and has had a moment to commit it.

@@ -3,7 +3,7 @@
 //! A dead process leaves group members and transactions that would time out after up to a minute. Ordinary requests end
 //! them at once instead. Advancing the cluster's clock would also expire those of healthy instances.
 
-use super::{Shared, State, connection, now};
+use super::{Shared, State, connection, faults::MessageKey, now};
 use crate::{
     gateway::{Exit, HostCommand, ProcessSignal},
     journal::EntryKind,
@@ -15,6 +15,7 @@ use runtime::{
     sync::{ShutdownTrigger, shutdown},
     task, time,
 };
+use scenario::ErrorClaim;
 use sim::external::ServiceProgress;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -155,6 +156,28 @@ async fn expire(shared: &Shared, instance: usize, cluster: &Cluster, is_dead: bo
         }
         time::sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Does to the cluster what the error of a request says has happened.
+pub async fn make_true(shared: &Shared, claim: ErrorClaim, request: &MessageKey) {
+    let (cluster, instance) = (shared.client(), request.process.instance);
+    let admin = Admin::new(cluster.clone(), REQUEST_TIMEOUT);
+    let (result, done) = match claim {
+        ErrorClaim::MemberRemoved => {
+            let mut members = shared.state.lock().traffic.members.get(&instance).cloned().unwrap_or_default();
+            members.retain(|(group, _)| request.subjects.groups.contains(group));
+            (remove_members(&cluster, &admin, &members).await.map(drop), "expires the session")
+        }
+        ErrorClaim::ProducerFenced => {
+            let fenced = admin.fence_producers(&request.subjects.transactional_id.iter().cloned().collect()).await;
+            (fenced.into_values().try_for_each(|result| result.map(drop)), "fences the producer")
+        }
+        ErrorClaim::Nothing | ErrorClaim::Appended | ErrorClaim::Records => return,
+    };
+    shared.update(|state| match result {
+        Ok(()) => state.journal.note(now(), format!("{done} of service {instance}")),
+        Err(_) => state.disarm(request),
+    });
 }
 
 /// Returns whether any transaction was open.

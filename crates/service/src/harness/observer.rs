@@ -6,13 +6,14 @@ use crate::{
     explanation::{Evidence, output_paragraph},
     gateway::TOOLS,
     input,
-    oracle::{self, Breach, Comparison, Observation, QUIET_WHEN_COMPLETE, inputs_in},
+    oracle::{self, Breach, Comparison, Observation, QUIET_MIN, inputs_in},
 };
 use client::{Admin, Cluster};
 use collections::SortedSet;
+use history::outcomes::{Fate, Fates, OutcomeName};
 use protocol::wording::counted_as;
 use runtime::{task, time};
-use scenario::OutputCounts;
+use scenario::{EFFECTS, OutputCounts};
 use sim::{
     external::{ServiceProgress, ServiceSummary, UNUSABLE},
     run::{FailureKind, RecordTimes, RunFailure, ServiceResult},
@@ -69,6 +70,9 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
     {
         return unusable(why, &output);
     }
+    if let Some(why) = shared.why_state_is_stale().await {
+        return unusable(why, "");
+    }
     shared.update(|state| state.is_set_up = true);
     let limit = START_TIMEOUT.max(shared.scenario.expect.settles_within.unwrap_or_default().0);
     let deadline = now() + limit;
@@ -80,9 +84,10 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
     }
     shared.report(ServiceProgress::Busy);
     shared.until(|state| state.began_at).await;
+    let window = shared.scenario.expect.settles_within.map_or(QUIET_MIN, |limit| limit.0);
     while !shared.state.lock().must_finish {
-        let has_committed = shared.quiet().is_some_and(|quiet| quiet >= QUIET_WHEN_COMPLETE)
-            && shared.state.lock().journal.has_passed_all();
+        let has_committed =
+            shared.quiet().is_some_and(|quiet| quiet >= window) && shared.state.lock().journal.has_passed_all();
         shared.report(if has_committed || shared.has_stalled() {
             ServiceProgress::Idle
         } else {
@@ -96,14 +101,14 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
 /// Waits until the service's output is final, or the service has stalled, and judges it.
 async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
     let began_at = now();
-    let (mut earlier, mut due) = (None, QUIET_WHEN_COMPLETE);
+    let (mut earlier, mut due) = (None, QUIET_MIN);
     let mut active_at = shared.state.lock().journal.active_at;
     loop {
         // A service may make progress for ever by making up records.
         let deadline = began_at + shared.scenario.duration.0 + shared.stall_timeout();
         let (has_stalled, quiet) = (shared.has_stalled() || now() > deadline, shared.quiet());
         if std::mem::replace(&mut active_at, shared.state.lock().journal.active_at) != active_at {
-            due = QUIET_WHEN_COMPLETE;
+            due = QUIET_MIN;
         }
         if !has_stalled && quiet.is_none_or(|quiet| quiet < due) {
             time::sleep(POLL_INTERVAL).await;
@@ -112,14 +117,18 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
         let observation = shared.observe(cluster).await;
         let mut state = shared.state.lock();
         let comparison = Comparison::new(&shared.scenario, &state.journal, &observation);
-        let outputs: u32 = comparison.counts.values().flat_map(|counts| counts.values()).sum();
         let needed = comparison.quiet_needed(&shared.scenario, &state.journal, &observation);
         // The proxy does not see side effects.
-        if earlier.replace(outputs).is_some_and(|earlier| earlier < outputs) && !shared.service.effects.is_empty() {
+        let seen = (comparison.counts.get(EFFECTS).cloned(), observation.tool_failure.is_some());
+        if earlier.replace(seen.clone()).is_some_and(|earlier| earlier != seen) {
+            state.journal.effects_changed_at = Some(now());
             state.journal.progress(now());
             if now() <= deadline {
                 continue;
             }
+        }
+        if has_stalled && quiet.is_some() && state.journal.forget_groups_without_commits() {
+            continue;
         }
         let is_final =
             state.journal.active_at == active_at && quiet.zip(needed).is_some_and(|(quiet, needed)| quiet >= needed);
@@ -187,7 +196,8 @@ impl Shared {
 
     fn has_stalled(&self) -> bool {
         let timeout = self.stall_timeout();
-        now().saturating_sub(self.state.lock().journal.progressed_at) >= timeout
+        let is_due = now().saturating_sub(self.state.lock().journal.progressed_at) >= timeout;
+        is_due && !self.update(|state| self.restart_stopped(state))
     }
 
     /// Returns the verdict. Unless the service `is_at_rest`, it has stalled.
@@ -215,16 +225,19 @@ impl Shared {
             comparison.lost.append(&mut comparison.unprocessed);
         }
         let is_at_rest = is_at_rest || (journal.partitions.is_empty() && !comparison.lost.is_empty());
-        if self.service.expected.is_none() && is_at_rest && comparison.is_empty() && observation.tool_failure.is_none()
-        {
-            return unusable(self.why_empty(state, observation), "");
+        let is_measured = self.service.expected.is_none() && is_at_rest && observation.tool_failure.is_none();
+        if let Some(topic) = comparison.empty_output(&self.service).filter(|_| is_measured) {
+            return unusable(self.why_empty(state, observation, topic), "");
         }
+        let inputs = comparison.fates(journal, observation);
+        let is_at_rest = is_at_rest && inputs.count(Fate::Unread) == 0;
         let other =
             if !is_at_rest { Some(Breach::Stalled) } else { observation.tool_failure.as_ref().map(|_| Breach::Check) };
         let breach = comparison.breach(scenario, journal).or(other);
         let began_at = state.began_at.unwrap_or_default();
-        let evidence = Evidence { journal, observation, comparison: &comparison, began_at, now: now() };
-        let explanation = breach.map(|breach| evidence.explain(breach));
+        let evidence =
+            Evidence { service: &self.service, journal, observation, comparison: &comparison, began_at, now: now() };
+        let explanation = breach.map(|breach| evidence.explain(breach, &inputs));
         let failure = breach.zip(explanation.as_ref()).map(|(breach, explanation)| RunFailure {
             kind: FailureKind::Service,
             name: breach.name().into(),
@@ -236,20 +249,25 @@ impl Shared {
         ServiceResult {
             failure,
             outcomes: comparison.outcomes(scenario, journal),
+            fates: Some(Fates { reads: inputs, ..Fates::default() }),
             findings: finding.into_iter().collect(),
             record_times: record_times(&evidence),
             steps_without_effect: state.steps_without_effect(),
             summary: ServiceSummary {
                 explanation: paragraphs,
                 warnings: if breach.is_none() { self.warnings(&evidence) } else { Vec::new() },
-                profile: state.traffic.profile(),
+                profile: state.traffic.profile(journal),
+                lateness_seconds: journal.lateness(&self.service.output).as_secs_f64(),
+                has_outlasted_outage: state.has_outlasted_outage(),
                 counts: comparison.counts,
                 ..ServiceSummary::default()
             },
         }
     }
 
-    fn why_empty(&self, state: &State, observation: &Observation) -> String {
+    fn why_empty(&self, state: &State, observation: &Observation, empty: &str) -> String {
+        let outputs = || observation.outputs.iter().filter(|output| output.topic == empty);
+        let has_other = observation.outputs.iter().any(|output| !output.ids.is_empty());
         let parts = state
             .journal
             .exchanges()
@@ -257,20 +275,28 @@ impl Shared {
             .flat_map(|(_, it)| &it.parts);
         let written: SortedSet<&str> = parts.map(|part| &*part.tp.topic).collect();
         match written.into_iter().find(|topic| !self.service.output.iter().any(|output| output == topic)) {
-            _ if self.service.output.is_empty() && !observation.outputs.is_empty() => {
+            _ if empty == EFFECTS && outputs().next().is_some() => {
                 "no line of --effects has the id of an input: print the ids, or judge an aggregate with --check".into()
             }
             Some(topic) => format!("it writes the ids of its input to '{topic}': name that topic as the output"),
             None if state.journal.instances.values().all(|status| !status.has_connected) => {
                 "it never connected: let it use KAFKA_BOOTSTRAP_SERVERS, or write {bootstrap} in an argument".into()
             }
-            None if observation.outputs.is_empty() => {
+            None if has_other && empty == EFFECTS => {
+                "--effects prints nothing: check the command, or raise --settles-within".into()
+            }
+            None if has_other && outputs().next().is_none() => format!(
+                "'{empty}' stays empty, so it cannot be checked: give the service input that reaches it, raise \
+                 --settles-within, or write --dead-letter-topic {empty}"
+            ),
+            None if outputs().next().is_none() => {
                 "it has no output: check the output's name, and give it input that it accepts (--value or --samples)"
                     .into()
             }
-            None => {
-                "no output has the id of an input: put {id} in a field that it passes on (--value or --id-field)".into()
-            }
+            None => format!(
+                "no output in '{empty}' has the id of an input: put {{id}} in a field that it passes on (--value or \
+                 --id-field)"
+            ),
         }
     }
 
@@ -285,7 +311,7 @@ impl Shared {
                 retried > 0,
                 format!("{} duplicated without redelivery, which idempotence would prevent", records(retried)),
             ),
-            (diverted > 0, format!("{} written to another output topic instead of the usual one", records(diverted))),
+            (diverted > 0, format!("{} written to a dead-letter topic instead of the usual one", records(diverted))),
             (
                 doubtful > 0,
                 format!(
@@ -315,7 +341,7 @@ fn record_times(evidence: &Evidence<'_>) -> RecordTimes {
         acknowledged: seconds(&mut journal.written.values().map(|input| input.at)),
         consumed: seconds(&mut journal.deliveries.values().map(|(at, _)| *at)),
         affected: [(
-            history::outcomes::OutcomeName::Lost,
+            OutcomeName::Lost,
             seconds(&mut lost.into_iter().filter_map(|id| Some(journal.written.get(id)?.at))),
         )]
         .into(),

@@ -9,7 +9,7 @@ use crate::{
 use client::{Cluster, Consumer, ConsumerOptions, IsolationLevel, PartitionIndex, PartitionName};
 use collections::SortedSet;
 use runtime::time;
-use scenario::EFFECTS;
+use scenario::{DeliverySemantics, EFFECTS, Workload};
 use serde_json::json;
 use std::time::Duration;
 
@@ -37,6 +37,29 @@ impl Shared {
         };
         let ToolResult { exit, stdout, stderr } = result;
         if exit == Exit::Code(0) { Ok(stdout) } else { Err((format!("its {name} command {exit}"), stdout + &stderr)) }
+    }
+
+    /// Returns why the state outside Kafka would hide a loss, before the service has started. A command may fail as
+    /// long as there is no state.
+    pub(super) async fn why_state_is_stale(&self) -> Option<String> {
+        let Workload { effects, check, output, setup, .. } = &self.service;
+        let reset = match setup.is_empty() {
+            true => "reset its state with --setup, or keep that in $GREGOR_RUN_DIR",
+            false => "let --setup reset its state",
+        };
+        if !effects.is_empty() {
+            let lines = self.run_tool("effects", effects, String::new()).await.ok()?;
+            let id = lines.lines().find_map(|line| self.effect(line).ids.into_iter().next())?;
+            return Some(format!("--effects prints {id} before the service has started: {reset}"));
+        }
+        if output.is_empty() && self.service.delivers != DeliverySemantics::AtMostOnce {
+            self.run_tool("check", check, self.input_as_json()).await.ok()?;
+            return Some(format!(
+                "--check passes before the service has started, so it could show no loss: let it fail while an input is \
+                 unprocessed, and {reset}"
+            ));
+        }
+        None
     }
 
     /// Reads everything from the beginning, because a fault may have removed what an earlier read has seen.

@@ -2,7 +2,7 @@
 
 use crate::{
     input::{self, ID_HEADER},
-    journal::{EntryKind, Exchange, ExchangeKind, Fate, Journal, Part, PartitionProgress, Process},
+    journal::{EntryKind, Exchange, ExchangeKind, Fate, Journal, Part, Process},
 };
 use client::PartitionName;
 use collections::{SortedMap, SortedSet};
@@ -15,7 +15,7 @@ use protocol::{
 };
 use proxy::{
     Direction,
-    subjects::{TRANSACTIONAL_ID, TopicNames, partition_structs},
+    subjects::{Subjects, TRANSACTIONAL_ID, TopicNames, partition_structs},
 };
 use scenario::{Scenario, condition::Measure};
 use sim::external::ServiceProfile;
@@ -35,8 +35,6 @@ const INCIDENTAL: [ApiKey; 6] = [
 ];
 /// The number of Produce requests whose partitions the profile has.
 const PROFILED_REQUESTS: usize = 3;
-/// The APIs whose responses the profile counts.
-const PROFILED: [ApiKey; 5] = [api::FETCH, api::PRODUCE, api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT, api::END_TXN];
 
 /// A message of a service, and who has sent or will receive it.
 #[derive(Clone, Copy)]
@@ -70,8 +68,8 @@ pub struct Traffic {
     /// The number of requests (`true`) or responses of each API, and the instance of the latest.
     counts: SortedMap<(bool, ApiKey), (u64, usize)>,
     carried: SortedSet<(ApiKey, String)>,
-    /// The offsets in each open transaction that concerns the input.
-    open_transactions: SortedMap<String, Vec<Part>>,
+    /// The offsets in each open transaction that concerns the input, with their groups.
+    open_transactions: SortedMap<String, Vec<(String, Part)>>,
     /// The groups and member ids of each instance.
     pub members: SortedMap<usize, SortedSet<(String, String)>>,
     /// The instance that has last initialized each transactional id.
@@ -102,8 +100,7 @@ impl Message<'_> {
 
     /// Returns the partitions of the input that have this field, each with its value as the offset.
     fn input_parts(&self, journal: &Journal, field: &str) -> Vec<Part> {
-        let part =
-            |(tp, partition)| Some(Part { tp, ids: Vec::new(), offset: number(partition, &[field])?, error: None });
+        let part = |(tp, partition)| Some(Part::new(tp, Vec::new(), number(partition, &[field])?));
         self.partitions().filter(|(tp, _)| journal.partitions.contains_key(tp)).filter_map(part).collect()
     }
 }
@@ -157,25 +154,36 @@ impl Traffic {
         }
     }
 
-    pub fn profile(&self) -> ServiceProfile {
-        let responses = |key: ApiKey| Some((api::find(key)?.name.to_owned(), self.count(&Measure::Responses(key))));
+    pub fn profile(&self, journal: &Journal) -> ServiceProfile {
+        let counts = |of_requests| {
+            let own = self.counts.iter().filter(|((is_request, _), _)| *is_request == of_requests);
+            own.filter_map(|((_, key), (count, _))| Some((api::find(*key)?.name.to_owned(), *count))).collect()
+        };
         ServiceProfile {
-            responses: PROFILED.into_iter().filter_map(responses).collect(),
-            produce_requests: self.count(&Measure::Requests(api::PRODUCE)),
+            requests: counts(true),
+            responses: counts(false),
             joins_group: self.first_group.is_some(),
+            reads_uncommitted: journal.reads_uncommitted,
             ..self.profile.clone()
         }
     }
 
-    pub fn on_request(&mut self, journal: &mut Journal, request: Message<'_>) -> RequestNote {
+    pub fn on_request(&mut self, journal: &mut Journal, request: Message<'_>, subjects: &Subjects) -> RequestNote {
         let Message { at, process, api, body, .. } = request;
         let (group, transactional_id) = (text(body, &["group_id"]), text(body, TRANSACTIONAL_ID));
         let mut note = RequestNote { group, transactional_id, ..RequestNote::default() };
         self.note_member(&note, request);
+        if api.key == api::OFFSET_FETCH {
+            for (topic, indexes) in &subjects.topics {
+                for tp in indexes.iter().map(|index| PartitionName::new(topic, PartitionIndex(*index))) {
+                    subjects.groups.iter().for_each(|group| journal.use_group(process, group, &tp));
+                }
+            }
+        }
         let exchange = match api.key {
             api::FETCH => {
                 for Part { tp, offset, .. } in request.input_parts(journal, "fetch_offset") {
-                    self.profile.reads_uncommitted |= number(body, &["isolation_level"]) != Some(1);
+                    journal.reads_uncommitted |= number(body, &["isolation_level"]) != Some(1);
                     journal.fetch(at, process, &tp, offset);
                     note.fetch_offsets.insert(tp, offset);
                 }
@@ -185,7 +193,8 @@ impl Traffic {
             api::OFFSET_COMMIT | api::TXN_OFFSET_COMMIT => {
                 let generation = number(body, &["generation_id", "generation_id_or_member_epoch"]);
                 let parts = request.input_parts(journal, "committed_offset");
-                let is_news = parts.iter().any(|part| part.offset != journal.partitions[&part.tp].committed);
+                let group = note.group.as_deref().unwrap_or_default();
+                let is_news = parts.iter().any(|part| part.offset != journal.partitions[&part.tp].committed_by(group));
                 is_news.then_some((ExchangeKind::Offsets { is_fenced: generation >= Some(0) }, parts))
             }
             api::END_TXN => {
@@ -194,10 +203,8 @@ impl Traffic {
             }
             api::LIST_OFFSETS => {
                 let mut parts = request.input_parts(journal, "timestamp");
-                // A process that fetches, or whose group has an offset, only watches its lag.
-                let lacks_position =
-                    |partition: &PartitionProgress| partition.position.is_none() && partition.committed == 0;
-                parts.retain(|part| part.offset == LATEST && lacks_position(&journal.partitions[&part.tp]));
+                // A process that fetches only watches its lag.
+                parts.retain(|part| part.offset == LATEST && journal.partitions[&part.tp].position.is_none());
                 (!parts.is_empty()).then_some((ExchangeKind::ResetToEnd, parts))
             }
             api::JOIN_GROUP | api::LEAVE_GROUP => {
@@ -212,13 +219,15 @@ impl Traffic {
                 api::OFFSET_COMMIT | api::TXN_OFFSET_COMMIT | api::END_TXN => !journal.partitions.is_empty(),
                 _ => false,
             };
+        if !note.is_unrelated && !self.profile.apis.contains(api.name) {
+            self.profile.apis.insert(api.name.to_owned());
+        }
         if let Some((kind, parts)) = exchange {
             note.is_incidental = kind == ExchangeKind::Incidental;
             if let Some(id) = note.transactional_id.as_ref().filter(|_| !note.is_incidental) {
                 self.open_transactions.entry(id.clone()).or_default();
             }
-            let exchange = Exchange { api, parts, kind, fate: Fate::Held, error: None };
-            note.entry = Some(journal.add(at, process, EntryKind::Exchange(exchange)));
+            note.entry = Some(journal.add(at, process, EntryKind::Exchange(Exchange::new(api, kind, parts))));
         }
         note
     }
@@ -230,13 +239,15 @@ impl Traffic {
             if journal.partitions.is_empty() && !self.is_output(&tp) {
                 continue;
             }
-            let mut ids = Vec::new();
+            let (mut ids, mut sequence) = (Vec::new(), None);
             for (header, records) in batches(partition) {
+                let own = (header.producer_id, header.producer_epoch, header.base_sequence);
+                sequence = sequence.or(header.has_producer_id().then_some(own));
                 first.get_or_insert(header);
                 let ids_of = |it: &Record| journal.ids_in(it.key.as_deref(), it.value.as_deref(), &it.headers);
                 ids.extend(records.iter().flat_map(ids_of));
             }
-            parts.extend((!ids.is_empty()).then_some(Part { tp, ids, offset: 0, error: None }));
+            parts.extend((!ids.is_empty()).then_some(Part { sequence, ..Part::new(tp, ids, 0) }));
         }
         // A status record may repeat an id for ever.
         let is_work = journal.produce(request.at, &parts) || parts.iter().any(|part| self.is_output(&part.tp));
@@ -285,8 +296,10 @@ impl Traffic {
                 .filter(|part| part.tp == tp)
                 .for_each(|part| part.error = code.filter(|it| !it.is_none()));
         }
-        let accepted = exchange.parts.iter().filter(|part| part.error.is_none()).cloned().collect();
-        let committed: Vec<Part> = match (exchange.kind, &note.transactional_id) {
+        let group = note.group.clone().unwrap_or_default();
+        let accepted = exchange.parts.iter().filter(|part| part.error.is_none());
+        let accepted = accepted.map(|part| (group.clone(), part.clone())).collect();
+        let committed: Vec<(String, Part)> = match (exchange.kind, &note.transactional_id) {
             (ExchangeKind::Offsets { .. }, None) => accepted,
             (ExchangeKind::Offsets { .. }, Some(id)) => {
                 return self.open_transactions.entry(id.clone()).or_default().extend(accepted);
@@ -296,7 +309,7 @@ impl Traffic {
             }
             _ => return,
         };
-        committed.iter().for_each(|part| journal.commit(at, &part.tp, part.offset));
+        committed.iter().for_each(|(group, part)| journal.commit(at, process, group, part));
     }
 }
 
@@ -310,8 +323,8 @@ fn read_fetch(journal: &mut Journal, note: &RequestNote, response: Message<'_>) 
         let ids: Vec<String> =
             headers.map(|it| String::from_utf8_lossy(it.value.as_deref().unwrap_or_default()).into()).collect();
         let offset = batches.last().filter(|_| !ids.is_empty()).map(|(header, _)| header.next_offset().0);
-        parts.extend(offset.map(|offset| Part { tp, ids, offset, error: None }));
+        parts.extend(offset.map(|offset| Part::new(tp, ids, offset)));
     }
-    let exchange = Exchange { api: response.api, parts, kind: ExchangeKind::Read, fate: Fate::Answered, error: None };
+    let exchange = Exchange { fate: Fate::Answered, ..Exchange::new(response.api, ExchangeKind::Read, parts) };
     (!exchange.parts.is_empty()).then(|| journal.add(response.at, response.process, EntryKind::Exchange(exchange)))
 }

@@ -37,13 +37,17 @@ impl Fixture {
     }
 
     fn deliver(mut self, numbers: &[u32]) -> Self {
-        let part = Part { tp: tp(), ids: numbers.iter().copied().map(id).collect(), offset: 4, error: None };
+        let part = Part::new(tp(), numbers.iter().copied().map(id).collect(), 4);
         self.journal.deliver(Duration::ZERO, FIRST, &[part]);
         self
     }
 
-    fn commit(mut self, offset: i64) -> Self {
-        self.journal.commit(Duration::ZERO, &tp(), offset);
+    fn commit(self, offset: i64) -> Self {
+        self.commit_for("worker", offset)
+    }
+
+    fn commit_for(mut self, group: &str, offset: i64) -> Self {
+        self.journal.commit(Duration::ZERO, FIRST, group, &Part::new(tp(), Vec::new(), offset));
         self
     }
 
@@ -68,8 +72,8 @@ const ONE_EACH: &str = "expected = { out = 1 }";
 #[test]
 fn missing_output_is_lost_only_once_its_input_is_committed() {
     assert_eq!(Fixture::new(ONE_EACH).commit(2).judge(&[1, 2, 4]), (None, None));
-    assert_eq!(Fixture::new(ONE_EACH).commit(3).judge(&[1, 2, 4]), (Some(Breach::Lost), Some(QUIET_WHEN_MISSING)));
-    assert_eq!(Fixture::new(ONE_EACH).commit(4).judge(&[1, 2, 3, 4]), (None, Some(QUIET_WHEN_COMPLETE)));
+    assert_eq!(Fixture::new(ONE_EACH).commit(3).judge(&[1, 2, 4]), (Some(Breach::Lost), Some(SETTLES_WITHIN)));
+    assert_eq!(Fixture::new(ONE_EACH).commit(4).judge(&[1, 2, 3, 4]), (None, Some(QUIET_MIN)));
     let at_most_once = Fixture::new(&format!("{ONE_EACH}\ndelivers = 'at-most-once'"));
     assert_eq!(at_most_once.commit(4).judge(&[1, 2, 4]).0, None);
 }
@@ -131,15 +135,15 @@ fn output_of_aborted_input_fails() {
 
 #[test]
 fn run_without_faults_waits_for_commits_and_for_outputs_that_look_filtered() {
-    assert_eq!(Fixture::new("").judge(&[1, 2, 3, 4]), (None, Some(QUIET_WHEN_MEASURING)));
+    assert_eq!(Fixture::new("").judge(&[1, 2, 3, 4]), (None, Some(PATIENCE)));
     assert_eq!(Fixture::new("").judge(&[]), (None, None));
-    assert_eq!(Fixture::new("").commit(4).judge(&[1, 2, 3]), (None, Some(QUIET_WHEN_MISSING)));
+    assert_eq!(Fixture::new("").commit(4).judge(&[1, 2, 3]), (None, Some(PATIENCE)));
 }
 
 #[test]
 fn run_without_faults_takes_no_hang_for_a_filter_and_no_duplicate_for_fan_out() {
     assert_eq!(Fixture::new("").commit(2).judge(&[1, 2]), (None, None));
-    assert_eq!(Fixture::new("").commit(2).judge(&[1, 4]), (None, Some(QUIET_WHEN_MEASURING)));
+    assert_eq!(Fixture::new("").commit(2).judge(&[1, 4]), (None, Some(PATIENCE)));
     let fixture = Fixture::new("delivers = 'exactly-once'").deliver(&[4]).commit(4);
     let comparison = Comparison::new(&fixture.scenario, &fixture.journal, &observation(&[1, 2, 3, 4, 4]));
     assert_eq!(expected_outputs(&fixture.scenario, &comparison.counts)["out"], OutputCounts::Each(1));
@@ -150,19 +154,74 @@ fn run_without_faults_takes_no_hang_for_a_filter_and_no_duplicate_for_fan_out() 
 fn verdict_waits_for_commit_of_redelivered_input_when_duplicates_would_fail() {
     let quiet =
         |keys: &str| Fixture::new(&format!("{ONE_EACH}\n{keys}")).commit(2).deliver(&[3, 4]).judge(&[1, 2, 3, 4]).1;
-    assert_eq!((quiet(""), quiet("delivers = 'exactly-once'")), (Some(QUIET_WHEN_UNCOMMITTED), None));
+    assert_eq!((quiet(""), quiet("delivers = 'exactly-once'")), (Some(QUIET_MIN), None));
 }
 
 #[test]
 fn dead_letter_makes_up_for_missing_output_but_duplicate_in_other_topic_does_not() {
-    for (expected_there, breach) in [(0, None), (1, Some(Breach::Lost))] {
+    for (is_dead_letter, expected_there, breach) in
+        [(true, 0, None), (true, 1, Some(Breach::Lost)), (false, 0, Some(Breach::Lost))]
+    {
         let mut fixture = Fixture::new(ONE_EACH).commit(4);
         let service = fixture.scenario.service_mut().unwrap();
         service.output.push("other".into());
+        service.dead_letter.extend(is_dead_letter.then(|| "other".into()));
         let counts = OutputCounts::ById([(id(3), expected_there)].into());
         service.expected.as_mut().unwrap().insert("other".into(), counts);
         let mut observation = observation(&[1, 2, 4]);
         observation.outputs.extend(vec![Output { topic: "other".into(), partition: 0, ids: vec![id(3)] }; 2]);
         assert_eq!(fixture.judge_observation(&observation).0, breach);
     }
+}
+
+#[test]
+fn commit_counts_only_for_its_own_group() {
+    let both = |worker| Fixture::new(ONE_EACH).commit(worker).commit_for("statistics", 4).judge(&[1, 2]);
+    assert_eq!(both(2), (None, None));
+    assert_eq!(both(4).0, Some(Breach::Lost));
+}
+
+#[test]
+fn group_that_a_dead_process_has_made_up_does_not_hide_a_loss() {
+    let mut fixture = Fixture::new(ONE_EACH).commit(2).commit_for("cache-1", 2);
+    fixture.journal.start(Duration::ZERO, 1);
+    for group in ["worker", "cache-2"] {
+        let second = Process { incarnation: 2, ..FIRST };
+        fixture.journal.commit(Duration::ZERO, second, group, &Part::new(tp(), Vec::new(), 4));
+    }
+    assert_eq!(fixture.judge(&[1, 2]).0, Some(Breach::Lost));
+}
+
+#[test]
+fn run_waits_for_late_output_whenever_one_could_break_the_promise() {
+    for (keys, seconds) in [
+        ("delivers = 'exactly-once'", 3),
+        ("no_retry_duplicates = true", 3),
+        ("ordered = true", 3),
+        ("check = ['x']", 3),
+        ("delivers = 'exactly-once'\n[expect]\nsettles_within = '20s'", 20),
+        ("[expect]\nsettles_within = '20s'", 20),
+    ] {
+        let quiet = Fixture::new(&format!("{ONE_EACH}\n{keys}")).commit(4).judge(&[1, 2, 3, 4]).1;
+        assert_eq!(quiet, Some(Duration::from_secs(seconds)), "{keys}");
+    }
+}
+
+#[test]
+fn run_without_faults_does_not_end_while_an_output_topic_is_empty() {
+    let mut fixture = Fixture::new("").commit(4);
+    fixture.scenario.service_mut().unwrap().output.push("audit".into());
+    assert_eq!(fixture.judge(&[1, 2, 3, 4]).1, None);
+    fixture.scenario.service_mut().unwrap().dead_letter.push("audit".into());
+    assert_eq!(fixture.judge(&[1, 2, 3, 4]).1, Some(PATIENCE));
+}
+
+#[test]
+fn each_input_has_one_fate() {
+    let fixture = Fixture::new("expected = { out = { gr-000001 = 1, gr-000002 = 1, gr-000004 = 1 } }").commit(3);
+    let observation = observation(&[1]);
+    let fates =
+        Comparison::new(&fixture.scenario, &fixture.journal, &observation).fates(&fixture.journal, &observation);
+    let expected = [Fate::Processed, Fate::Lost, Fate::Filtered, Fate::Unread].map(|fate| (fate, 1));
+    assert_eq!(fates, Tally { total: 4, fates: expected.into() });
 }

@@ -1,15 +1,17 @@
 //! Pure. The runs of a search of a service, and what they have shown.
 
 use crate::{
-    jobs::{blame_baseline, failure_name},
+    jobs::{blame_baseline, failure_name, unusable},
+    oracle::{self, SETTLES_WITHIN},
+    place,
     search::{Plan, Planner, STALLED, Stage},
 };
 use collections::{SortedMap, SortedSet};
-use protocol::wording::counted;
-use scenario::{EFFECTS, Scenario};
+use protocol::wording::{counted, counted_as};
+use scenario::Scenario;
 use sim::{
-    external::{ServiceSummary, UNUSABLE},
-    run::{FailureKind, RunFailure, RunOutcome},
+    external::UNUSABLE,
+    run::{FailureKind, RunOutcome},
     search::driver::JobResult,
 };
 use std::{path::PathBuf, time::Duration};
@@ -38,6 +40,8 @@ pub struct SearchedRun {
     pub name: String,
     /// `None` for a run without faults.
     pub stage: Option<Stage>,
+    /// The kind of its fault, if it has only one.
+    kind: Option<String>,
     /// The scenario that ran.
     pub scenario: Scenario,
     /// The result.
@@ -78,7 +82,20 @@ impl SearchedRun {
             (outcome.failure, summary.inconclusive) = (None, Some(why.clone()));
         }
         let name = plan.map_or("no fault", |plan| &plan.name).to_owned();
-        Self { number, name, stage, scenario, done, folder, took, inconclusive, has_misfired, repeats: Vec::new() }
+        let kind = plan.and_then(|plan| plan.kind.clone());
+        Self {
+            number,
+            name,
+            stage,
+            kind,
+            scenario,
+            done,
+            folder,
+            took,
+            inconclusive,
+            has_misfired,
+            repeats: Vec::new(),
+        }
     }
 
     /// Returns whether the run failed, or its replay differs.
@@ -87,31 +104,21 @@ impl SearchedRun {
     }
 }
 
-/// Names the place of an output in a sentence.
-pub fn place(topic: &str) -> String {
-    if topic == EFFECTS { "the effects".into() } else { format!("'{topic}'") }
-}
-
-/// Makes a run without faults fail because its outputs are not those of the first.
-pub(super) fn blame_difference(outcome: &mut RunOutcome, first: &ServiceSummary) {
-    let difference = outcome.service.iter().flat_map(|summary| &summary.counts).find_map(|(topic, counts)| {
-        let earlier = first.counts.get(topic)?;
-        let id = earlier.keys().chain(counts.keys()).find(|id| earlier.get(*id) != counts.get(*id))?;
-        let [earlier, now] = [earlier, counts].map(|counts| counts.get(id).copied().unwrap_or(0));
-        let advice = match crate::is_made_up(id) {
+/// Makes a run without faults fail because its outputs are not those of the first, which `scenario` expects.
+pub(super) fn blame_difference(outcome: &mut RunOutcome, scenario: &Scenario) {
+    let expected = scenario.service().and_then(|service| service.expected.as_ref());
+    let difference = expected.zip(outcome.service.as_ref()).and_then(|(expected, summary)| {
+        let (topic, id, earlier, now) = oracle::first_difference(scenario, expected, &summary.counts)?;
+        let advice = match crate::is_made_up(&id) {
             true => "let it send the lines of $GREGOR_INPUT",
             false => "reset its state with --setup, or judge an aggregate with --check",
         };
-        Some(format!(
-            "{id} has {} in {} in one run without faults, and {now} in the next: {advice}",
-            counted(earlier, "output"),
-            place(topic)
-        ))
+        let (outputs, place) = (counted(earlier, "output"), place(&topic));
+        Some(format!("{id} has {outputs} in {place} in one run without faults, and {now} in the next: {advice}"))
     });
     match difference.filter(|_| outcome.failure.as_ref().is_none_or(|failure| failure.kind == FailureKind::Service)) {
         Some(what) => {
-            outcome.failure =
-                Some(RunFailure { kind: FailureKind::Scenario, name: UNUSABLE.into(), what, ..RunFailure::default() });
+            outcome.failure = Some(unusable(what));
             outcome.service.iter_mut().for_each(|summary| summary.explanation.clear());
         }
         None => blame_baseline(outcome),
@@ -119,6 +126,7 @@ pub(super) fn blame_difference(outcome: &mut RunOutcome, first: &ServiceSummary)
 }
 
 /// The results of a search.
+#[derive(Default)]
 pub struct ServiceSearchReport {
     /// The name of the scenario.
     pub name: String,
@@ -126,35 +134,40 @@ pub struct ServiceSearchReport {
     pub title: String,
     /// The runs that have finished, in that order.
     pub runs: Vec<SearchedRun>,
-    /// The names of the runs that are under way, by number.
-    pub(super) unfinished: SortedMap<usize, String>,
-    /// The number of plans of each stage, or `None` if only the time limits it.
-    pub planned: SortedMap<Stage, Option<usize>>,
-    /// The names of the plans without which the search does not pass.
-    pub(super) required: Vec<String>,
+    /// The runs that are under way, or that the end of the search has cut off, with their kinds.
+    pub unfinished: SortedMap<usize, Option<String>>,
+    /// Each kind of fault that the search must try, with its stage, and whether the service may give it no chance.
+    kinds: SortedMap<String, (Stage, bool)>,
+    /// The APIs whose requests get faults.
+    pub apis: Vec<String>,
+    /// How long a run waits for a late output.
+    pub window: Duration,
+    /// How long Produce is out.
+    pub outage: Duration,
     /// What the search does not try, and how to include it.
     pub left_out: Vec<&'static str>,
 }
 
+/// How many kinds of fault of one stage a search has tried.
+pub struct StageCoverage {
+    /// The kinds that have fired in a run that ended with a verdict.
+    pub tried: usize,
+    /// The kinds that it had to try, apart from those whose request the service did not send.
+    pub planned: usize,
+}
+
 impl ServiceSearchReport {
     pub(super) fn new(name: &str, scenario: &Scenario) -> Self {
-        let (name, title) = (name.to_owned(), scenario.title.clone());
-        Self {
-            name,
-            title,
-            runs: Vec::new(),
-            unfinished: SortedMap::new(),
-            planned: SortedMap::new(),
-            required: Vec::new(),
-            left_out: Vec::new(),
-        }
+        Self { name: name.to_owned(), title: scenario.title.clone(), ..Self::default() }
     }
 
-    pub(super) fn plan(&mut self, planner: &Planner<'_>, enumerated: &[Plan], seeds: Option<u64>) {
-        for stage in [Stage::SingleFaults, Stage::Rebalances] {
-            self.planned.insert(stage, Some(enumerated.iter().filter(|plan| plan.stage == stage).count()));
-        }
-        self.planned.insert(Stage::Combinations, seeds.map(|seeds| seeds as usize));
+    pub(super) fn plan(&mut self, planner: &Planner<'_>, enumerated: &[Plan]) {
+        let kind = |plan: &Plan| Some((plan.kind.clone()?, (plan.stage, plan.may_not_fire)));
+        self.kinds = enumerated.iter().filter_map(kind).collect();
+        let apis = enumerated.iter().filter_map(|plan| plan.scenario.timeline[0].api.clone());
+        self.apis = apis.collect::<SortedSet<_>>().into_iter().collect();
+        self.window = planner.base.expect.settles_within.map_or(SETTLES_WITHIN, |limit| limit.0);
+        self.outage = planner.outage_of("Produce").0;
         let is_alone = planner.base.service().is_some_and(|service| service.clients == 1);
         let sees_no_state = planner.base.service().is_some_and(|it| it.check.is_empty() && it.effects.is_empty());
         let left_out = [
@@ -163,6 +176,7 @@ impl ServiceSearchReport {
                 planner.profile.reads_uncommitted && !planner.tries_aborted_input(),
                 "aborted input, which its read_uncommitted consumer would receive (--aborted-input)",
             ),
+            (planner.base.cluster.brokers < 3, "faults of the cluster, which need three brokers"),
             (
                 sees_no_state,
                 "a look at state outside Kafka, where a redelivered input may count twice (--check or --effects)",
@@ -185,6 +199,36 @@ impl ServiceSearchReport {
         self.runs.iter().filter(|run| run.stage.is_some() && run.inconclusive.is_none())
     }
 
+    fn has_fired(&self, kind: &String) -> bool {
+        self.conclusive().any(|run| run.kind.as_ref() == Some(kind))
+    }
+
+    /// Returns the kinds of fault that have waited in vain for a request after a restart.
+    pub fn without_request(&self) -> Vec<&String> {
+        self.kinds.keys().filter(|kind| self.lacks_request(kind)).collect()
+    }
+
+    fn lacks_request(&self, kind: &String) -> bool {
+        let has_waited = |run: &SearchedRun| run.kind.as_ref() == Some(kind) && !run.has_misfired;
+        self.kinds[kind].1 && !self.has_fired(kind) && self.runs.iter().any(has_waited)
+    }
+
+    /// Returns whether the search cannot pass without a plan like this, and none is under way.
+    pub(super) fn needs(&self, plan: &Plan) -> bool {
+        plan.kind.as_ref().is_some_and(|kind| !self.has_fired(kind) && !self.lacks_request(kind))
+            && self.unfinished.values().all(|kind| *kind != plan.kind)
+    }
+
+    /// Returns the coverage of each stage that has kinds of fault.
+    pub fn coverage(&self) -> SortedMap<Stage, StageCoverage> {
+        let mut stages = SortedMap::new();
+        for (kind, (stage, _)) in self.kinds.iter().filter(|(kind, _)| !self.lacks_request(kind)) {
+            let counts = stages.entry(*stage).or_insert(StageCoverage { tried: 0, planned: 0 });
+            (counts.tried, counts.planned) = (counts.tried + usize::from(self.has_fired(kind)), counts.planned + 1);
+        }
+        stages
+    }
+
     /// Returns the first warning of each kind.
     pub fn warnings(&self) -> Vec<String> {
         let (mut kinds, mut all) = (SortedSet::new(), Vec::new());
@@ -204,16 +248,59 @@ impl ServiceSearchReport {
         if self.runs.iter().any(SearchedRun::is_failure) {
             return Vec::new();
         }
-        let cut_off = |(number, name)| format!("run {number} ({name}) had not ended at the time limit");
-        let mut all: Vec<String> = self.unfinished.iter().map(cut_off).collect();
-        let is_tried = |name: &&String| self.runs.iter().any(|run| run.name == **name && !run.has_misfired);
-        let (tried, kinds) = (self.required.iter().filter(is_tried).count(), self.required.len());
-        if tried < kinds {
-            all.push(format!("only {tried} of the {kinds} kinds of single fault were tried: write --for 20m"));
+        let untried = self.kinds.keys().filter(|kind| !self.has_fired(kind) && !self.lacks_request(kind));
+        let why_not =
+            |kind: &String| self.runs.iter().rfind(|run| run.kind.as_ref() == Some(kind))?.inconclusive.clone();
+        let problem = match Vec::from_iter(untried)[..] {
+            [] if self.conclusive().count() > 0 => return Vec::new(),
+            [] if self.runs.len() < 2 => "the time ended during the runs without faults: raise --for".into(),
+            [] => "no fault has fired".into(),
+            ref all @ [first, ..] => {
+                let count = counted_as(all.len(), "kind of fault was", "kinds of fault were");
+                let why = why_not(first).map_or(": raise --for".into(), |why| format!(", because {why}"));
+                format!("{count} not tried, such as '{first}'{why}")
+            }
+        };
+        vec![problem]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sim::{external::ServiceSummary, search::token::SimJob};
+
+    fn plan(kind: &str, may_not_fire: bool) -> Plan {
+        Plan {
+            stage: Stage::Requests,
+            kind: Some(kind.into()),
+            name: kind.into(),
+            may_not_fire,
+            scenario: Scenario::default(),
         }
-        if all.is_empty() && self.conclusive().count() == 0 {
-            all.push("no fault has fired".into());
-        }
-        all
+    }
+
+    /// Returns whether a search passes that has planned `kill` and `late`, and has run these plans, fired or not.
+    fn passes(runs: &[(&str, bool)]) -> bool {
+        let kinds = [("kill".into(), (Stage::Process, false)), ("late".into(), (Stage::Requests, true))].into();
+        let run = |(kind, has_fired): &(&str, bool)| {
+            let summary = ServiceSummary { inconclusive: (!has_fired).then(String::new), ..ServiceSummary::default() };
+            let outcome = RunOutcome { service: Some(summary), ..RunOutcome::default() };
+            let done =
+                JobResult { job: SimJob { source: String::new(), seed: 0, mutant: None }, outcome, other_hash: None };
+            SearchedRun::new(0, (Scenario::default(), Some(&plan(kind, false))), done, None, Duration::ZERO)
+        };
+        let report =
+            ServiceSearchReport { kinds, runs: runs.iter().map(run).collect(), ..ServiceSearchReport::default() };
+        report.problems(SearchEnding::Complete).is_empty()
+    }
+
+    #[test]
+    fn search_passes_only_when_each_kind_has_fired_or_has_waited_for_its_request() {
+        assert!(passes(&[("kill", true), ("late", true)]));
+        assert!(passes(&[("kill", false), ("kill", true), ("late", false)]));
+        assert!(!passes(&[("kill", true)]));
+        assert!(!passes(&[("kill", false), ("late", true)]));
+        assert!(!passes(&[]));
     }
 }

@@ -45,7 +45,8 @@ pub struct BatchArgs {
     /// service, the second execution is a replay
     #[arg(long)]
     pub twice: bool,
-    /// Number of parallel processes (default: the number of CPU cores). `run` starts a service once at a time
+    /// Number of parallel processes (default: the number of CPU cores). The search of a service starts as many runs as the
+    /// host has room for, and `run` one at a time
     #[arg(long)]
     pub jobs: Option<usize>,
     /// Print the trace hash of every run

@@ -74,8 +74,8 @@ pub struct SweepArgs {
     /// Number of seeds to run (default: 20 with a scenario, 100 without, or unlimited with --for)
     #[arg(long, value_parser = seed_count)]
     seeds: Option<u64>,
-    /// Time limit (default: none, or 5m for a service). With --seeds and no service, exit with code 7 if it expires
-    /// before all seeds have run
+    /// Time limit (default: none). Exit with code 7 if it expires before all --seeds have run, or before a service has
+    /// had each kind of fault
     #[arg(long = "for", value_name = "TIME", value_parser = TimeSpan::parse)]
     time_limit: Option<TimeSpan>,
     /// First seed. Without a scenario it is hexadecimal, as in a replay token
@@ -224,7 +224,7 @@ impl SweepArgs {
         }
         if self.service.has_search_option() {
             return Err(CliError::usage(
-                "--aborted-input, --keep-going and --keep-runs need a service: write -- COMMAND",
+                "--aborted-input, --outage, --keep-going and --keep-runs need a service: write -- COMMAND",
             ));
         }
         let scenarios = &selection.scenarios[..];

@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 /// The number of records for each partition of an input, which gives six batches.
 const RECORDS_PER_PARTITION: u64 = 12;
 const PARTITIONS_MIN: i32 = 2;
+/// Longer than the default `message.timeout.ms` of librdkafka, and short enough for the time limit of one run.
+const OUTAGE_SECONDS_MAX: u64 = 330;
 const DURATION_MS: u64 = 64_000;
 
 /// A service on the command line.
@@ -24,6 +26,10 @@ pub struct ServiceArgs {
     /// Topic that the service writes; gregor searches its committed records for the ids of the input (repeatable)
     #[arg(long, value_name = "TOPIC", requires = "command")]
     output_topic: Vec<String>,
+    /// Topic for the records that the service cannot process. It may stay empty, and a record in it is not lost
+    /// (repeatable)
+    #[arg(long, value_name = "TOPIC", requires = "command")]
+    dead_letter_topic: Vec<String>,
     /// What the service promises: at-least-once (the default), at-most-once or exactly-once
     #[arg(long, value_name = "PROMISE", requires = "command", value_parser = promise)]
     delivers: Option<DeliverySemantics>,
@@ -65,13 +71,16 @@ pub struct ServiceArgs {
     /// id, topic, partition, offset, key and value (a string)
     #[arg(long, value_name = "COMMAND", requires = "command")]
     check: Option<String>,
-    /// How long an output may follow the commit of its input (default: 3s). The service has stalled after this time
-    /// without progress, or after 35s if that is longer
+    /// How long an output may follow the commit of its input (default: 3s, or twice the longest such time without
+    /// faults). The service has stalled after this time without progress, or after 35s if that is longer
     #[arg(long, value_name = "TIME", requires = "command", value_parser = TimeSpan::parse)]
     settles_within: Option<TimeSpan>,
     /// Also abort transactions on the input, which the service must not process (default: only for exactly-once)
     #[arg(long)]
     pub aborted_input: bool,
+    /// How long each API fails in its outage; choose more than the service retries (default: 45s for Produce, else 15s)
+    #[arg(long, value_name = "TIME", value_parser = outage)]
+    pub outage: Option<TimeSpan>,
     /// Go on after the first failure
     #[arg(long)]
     pub keep_going: bool,
@@ -89,6 +98,11 @@ fn promise(text: &str) -> Result<DeliverySemantics, String> {
     all.into_iter().find(|one| one.name() == text).ok_or("write at-least-once, at-most-once or exactly-once".into())
 }
 
+fn outage(text: &str) -> Result<TimeSpan, String> {
+    let is_valid = |time: &TimeSpan| (1..=OUTAGE_SECONDS_MAX).contains(&time.0.as_secs());
+    Some(TimeSpan::parse(text)?).filter(is_valid).ok_or(format!("write a time from 1s to {OUTAGE_SECONDS_MAX}s"))
+}
+
 fn in_shell(command: &Option<String>) -> Vec<String> {
     command.iter().flat_map(|command| ["sh".into(), "-c".into(), command.clone()]).collect()
 }
@@ -96,7 +110,7 @@ fn in_shell(command: &Option<String>) -> Vec<String> {
 impl ServiceArgs {
     /// Returns whether an option is given that only the search of a service has.
     pub fn has_search_option(&self) -> bool {
-        self.aborted_input || self.keep_going || self.keep_runs
+        self.aborted_input || self.outage.is_some() || self.keep_going || self.keep_runs
     }
 
     /// Returns whether a topic of a service is named.
@@ -122,7 +136,9 @@ impl ServiceArgs {
                 "nothing shows what the service does: write --input-topic and --output-topic, --effects or --check",
             ));
         }
-        if let Some(name) = self.output_topic.iter().find(|name| self.input_topic.contains(name)) {
+        let mut output = self.output_topic.clone();
+        output.extend(self.dead_letter_topic.iter().filter(|name| !self.output_topic.contains(name)).cloned());
+        if let Some(name) = output.iter().find(|name| self.input_topic.contains(name)) {
             return Err(CliError::usage(format!(
                 "'{name}' is both an input and an output: name another --output-topic"
             )));
@@ -138,7 +154,8 @@ impl ServiceArgs {
             clients: instances,
             delivers: self.delivers.unwrap_or_default(),
             command: self.command.clone(),
-            output: self.output_topic.clone(),
+            output: output.clone(),
+            dead_letter: self.dead_letter_topic.clone(),
             ordered: self.ordered,
             no_retry_duplicates: self.no_retry_duplicates,
             setup: in_shell(&self.setup),
@@ -152,12 +169,7 @@ impl ServiceArgs {
         let scenario = Scenario {
             title,
             duration: TimeSpan::millis(DURATION_MS),
-            topics: self
-                .input_topic
-                .iter()
-                .chain(&self.output_topic)
-                .map(|name| TopicSpec::new(name, partitions))
-                .collect(),
+            topics: self.input_topic.iter().chain(&output).map(|name| TopicSpec::new(name, partitions)).collect(),
             workloads,
             expect: Expect { settles_within: self.settles_within, ..Expect::default() },
             ..Scenario::default()

@@ -2,12 +2,15 @@
 
 use super::{arguments::ServiceArgs, sweep_report};
 use crate::{
-    commands::{batch::BatchArgs, cli_error, parallel, results},
+    commands::{batch::BatchArgs, cli_error, results},
     progress::Progress,
 };
 use cli::output::CliError;
 use runtime::{task::block_on_real, time};
-use service::sweep::{self, SearchEvent, SearchLimits, SearchOptions};
+use service::{
+    jobs::is_unusable,
+    sweep::{self, SearchEvent, SearchLimits, SearchOptions},
+};
 use sim::scenario::Scenario;
 
 const RUNS_INTERFERE: &str =
@@ -29,9 +32,10 @@ pub fn run(
     let (files, started_at) = (batch.open_files()?, time::now());
     batch.print_status(&scenario.title);
     let options = SearchOptions {
-        parallel: if has_setup { 1 } else { parallel(batch.jobs) },
+        parallel: if has_setup { Some(1) } else { batch.jobs.map(|jobs| jobs.max(1)) },
         out: &batch.out,
         aborts_input: args.aborted_input,
+        outage: args.outage,
         keeps_going: args.keep_going,
         keeps_runs: args.keep_runs,
         twice: batch.twice,
@@ -46,6 +50,8 @@ pub fn run(
             SearchEvent::RunsInterfere => RUNS_INTERFERE.into(),
             SearchEvent::Planned => sweep_report::heading(),
             SearchEvent::Finished(run) => sweep_report::row(run),
+            SearchEvent::Found(run) if is_unusable(&run.done.outcome) => return,
+            SearchEvent::Found(run) => sweep_report::explanation(run),
         };
         progress.suspend(|| batch.print_status(lines.trim_end()));
     };

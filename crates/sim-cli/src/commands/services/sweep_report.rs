@@ -9,8 +9,9 @@ use cli::output::CliError;
 use collections::SortedMap;
 use service::{
     jobs::is_unusable,
+    place,
     search::Stage,
-    sweep::results::{SearchEnding, SearchedRun, ServiceSearchReport, place},
+    sweep::results::{SearchEnding, SearchedRun, ServiceSearchReport, StageCoverage},
 };
 use sim::{
     batch::{folder, selection::SelectedScenario},
@@ -45,20 +46,12 @@ pub fn row(run: &SearchedRun) -> String {
     format!("{:>4}  {:<FAULT_WIDTH$} {:>5.1} s  {result}", run.number, run.name, run.took.as_secs_f64())
 }
 
-fn explanation(run: &SearchedRun) -> String {
+/// Explains the failure of a run.
+pub fn explanation(run: &SearchedRun) -> String {
     let outcome = &run.done.outcome;
     let mut text = format!("\n{} in run {}: {}\n", results::status(outcome.failure.as_ref()), run.number, run.name);
     text += &results::wrap(&results::verdict(outcome), "");
     text += &results::service_explanation(outcome.service.as_ref(), "");
-    if outcome.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Service) {
-        let (same, all) = (run.repeats.iter().filter(|is_same| **is_same).count(), run.repeats.len());
-        text += &match all {
-            0 => "\nThere was no time to repeat the run.\n".to_owned(),
-            _ => {
-                format!("\nWith the same faults, the service failed in the same way in {same} of {all} further runs.\n")
-            }
-        };
-    }
     if let Some(path) = &run.folder {
         let (report, quoted) = (path.join(folder::REPORT), results::quoted(&path.to_string_lossy()));
         text += &format!("report: {}\nreplay: gregor sim replay {quoted}\n", report.display());
@@ -87,48 +80,71 @@ pub fn describe_baseline(scenario: &Scenario, summary: &ServiceSummary, took: Du
     };
     let mut parts: Vec<String> = summary.counts.iter().map(of_topic).collect();
     parts.extend(scenario.service().filter(|service| !service.check.is_empty()).map(|_| "the check passes".into()));
-    format!("Without faults, {} ({:.1} s).", parts.join("; "), took.as_secs_f64())
+    let quiet = service::PATIENCE.max(scenario.expect.settles_within.unwrap_or_default().0).as_secs();
+    format!("Without faults, {}, and nothing follows for {quiet} s ({:.1} s).", parts.join("; "), took.as_secs_f64())
 }
 
-fn coverage(search: &ServiceSearchReport, ending: SearchEnding, took: Duration) -> String {
-    let of_stage = |(stage, planned): (&Stage, &Option<usize>)| {
-        let count = search.conclusive().filter(|run| run.stage == Some(*stage)).count();
-        let name = match stage {
-            Stage::SingleFaults => "single faults",
-            Stage::Rebalances => "rebalances",
-            Stage::Combinations => "combinations with faults of the cluster",
-        };
-        (*planned != Some(0))
-            .then(|| format!("{count}{} {name}", planned.map_or(String::new(), |all| format!(" of {all}"))))
+/// Says how often each failure has repeated.
+fn rates(search: &ServiceSearchReport) -> Vec<String> {
+    let failed = search.distinct_failures().into_iter().map(|index| &search.runs[index]);
+    let of_service = |run: &&SearchedRun| run.done.outcome.failure.iter().any(|it| it.kind == FailureKind::Service);
+    let rate = |SearchedRun { number, repeats, .. }: &SearchedRun| match repeats.iter().filter(|same| **same).count() {
+        _ if repeats.is_empty() => format!("There was no time to repeat run {number}."),
+        same => format!("Repeated, run {number} failed in the same way {same} of {} times.", repeats.len()),
     };
-    let stages: Vec<String> = search.planned.iter().filter_map(of_stage).collect();
-    let mut sentences = vec![format!("Covered in {:.0} s: {}.", took.as_secs_f64(), stages.join(", "))];
-    let inconclusive = search.runs.iter().filter(|run| run.inconclusive.is_some()).count();
-    sentences.extend((inconclusive > 0).then(|| format!("Inconclusive: {}.", counted(inconclusive, "run"))));
-    sentences.extend(match ending {
-        SearchEnding::Complete => None,
-        SearchEnding::Failed => Some("The search stopped at this failure; --keep-going goes on.".into()),
-        SearchEnding::TimeLimit => Some("The time limit ended the search; --for sets another.".into()),
-        SearchEnding::Interrupted => Some("The search was interrupted.".into()),
-    });
-    sentences.extend((!search.left_out.is_empty()).then(|| format!("Not tried: {}.", search.left_out.join("; "))));
-    sentences.join(" ")
+    failed.filter(of_service).map(rate).collect()
 }
 
-fn text(search: &ServiceSearchReport, coverage: &str, problems: &[String]) -> String {
-    let mut text: String =
-        search.distinct_failures().into_iter().map(|index| explanation(&search.runs[index])).collect();
-    text.push('\n');
-    text.extend(search.warnings().iter().map(|warning| results::wrap(warning, "")));
-
-    if problems.is_empty() && !search.runs.iter().any(SearchedRun::is_failure) {
-        text += &format!(
-            "Passed: the service kept its promise in {} with faults.\n",
-            counted(search.conclusive().count(), "run")
-        );
+/// Says what a verdict rests on, and what the search has left out.
+fn grounds(search: &ServiceSearchReport, ending: SearchEnding) -> String {
+    let inconclusive = search.runs.iter().filter(|run| run.inconclusive.is_some()).count();
+    let has_outlasted = search.runs.iter().flat_map(|run| &run.done.outcome.service).any(|it| it.has_outlasted_outage);
+    let mut left_out: Vec<String> = search.left_out.iter().map(|what| (*what).into()).collect();
+    left_out.extend(has_outlasted.then(|| {
+        format!(
+            "an outage longer than its retries of Produce, which went on for {} s (--outage)",
+            search.outage.as_secs()
+        )
+    }));
+    if let all @ [first, ..] = &search.without_request()[..] {
+        let count = counted(all.len(), "fault");
+        left_out.push(format!("{count} of requests that it did not send again, such as '{first}'"));
     }
-    text.extend(problems.iter().map(|problem| format!("Not passed: {problem}.\n")));
-    text + &results::wrap(coverage, "")
+    let all = [
+        (true, format!("The service uses {}.", search.apis.join(", "))),
+        (true, format!("An output may follow its commit by {} s (--settles-within).", search.window.as_secs_f64())),
+        (inconclusive > 0, format!("Inconclusive: {}.", counted(inconclusive, "run"))),
+        (!search.unfinished.is_empty(), format!("Cut off: {}.", counted(search.unfinished.len(), "run"))),
+        (ending == SearchEnding::Failed, "The search stopped at this failure; --keep-going goes on.".into()),
+        (ending == SearchEnding::TimeLimit, "With a longer --for, the search tries more.".into()),
+        (!left_out.is_empty(), format!("Not tried: {}.", left_out.join("; "))),
+    ];
+    Vec::from_iter(all.into_iter().filter_map(|(applies, sentence)| applies.then_some(sentence))).join(" ")
+}
+
+/// Returns the last line: the verdict, and what was tried.
+fn verdict(search: &ServiceSearchReport, problems: &[String], took: Duration) -> String {
+    let of_stage = |(stage, StageCoverage { tried, planned }): (Stage, StageCoverage)| {
+        let name = match stage {
+            Stage::Process => "process",
+            Stage::Requests => "request",
+            Stage::Cluster => "cluster",
+            Stage::Rebalances | Stage::Combinations => "rebalance",
+        };
+        format!("{tried} of {planned} {name}")
+    };
+    let word = match search.runs.iter().any(SearchedRun::is_failure) {
+        true => "Failed",
+        false if problems.is_empty() => "Passed",
+        false => "Inconclusive",
+    };
+    let (stages, runs) = (Vec::from_iter(search.coverage().into_iter().map(of_stage)), search.conclusive().count());
+    let combinations = search.conclusive().filter(|run| run.stage == Some(Stage::Combinations)).count();
+    let tried = match stages.join(", ") {
+        kinds if kinds.is_empty() => "no fault".into(),
+        kinds => format!("{kinds} faults, {}", counted(combinations, "combination")),
+    };
+    format!("{word}: {} in {:.0} s tried {tried}.", counted(runs, "run"), took.as_secs_f64())
 }
 
 /// Prints the results, writes their files, and returns the exit code.
@@ -152,16 +168,18 @@ pub fn finish(
     let mut report = BatchReport::new("sweep", &selected, search.runs.iter().map(|run| run.done.clone()).collect());
     report.seconds = took.as_secs_f64();
     report.problems = search.problems(ending);
-    let coverage = coverage(&search, ending, took);
-    report.notes = search.warnings().into_iter().chain([coverage.clone()]).collect();
+    let grounds = (!search.apis.is_empty()).then(|| grounds(&search, ending));
+    let verdict = verdict(&search, &report.problems, took);
+    let covered = Vec::from_iter(grounds.iter().chain([&verdict]).cloned()).join(" ");
+    report.notes = search.warnings().into_iter().chain([covered.clone()]).collect();
     files.write(&report)?;
 
     let mut document = report.document(batch.twice);
-    let rates = search.runs.iter().filter(|run| !run.repeats.is_empty()).map(|run| {
+    let repeated = search.runs.iter().filter(|run| !run.repeats.is_empty()).map(|run| {
         let failed = run.repeats.iter().filter(|is_same| **is_same).count();
         serde_json::json!({ "run": run.number, "repeats": run.repeats.len(), "failed": failed })
     });
-    (document["covered"], document["rates"]) = (coverage.clone().into(), rates.collect());
+    (document["covered"], document["rates"]) = (covered.into(), repeated.collect());
     if let Some(run) = search.runs.iter().find(|run| is_unusable(&run.done.outcome)) {
         batch.print_result("", &document)?;
         let details = results::service_explanation(run.done.outcome.service.as_ref(), "");
@@ -169,10 +187,10 @@ pub fn finish(
             format!("{}\n{details}", run.done.outcome.verdict().replacen("The", "the", 1).trim_end_matches('.'));
         return Err(CliError::usage(message.trim_end()));
     }
-    batch.print_result(
-        &text(&search, if search.planned.is_empty() { "" } else { &coverage }, &report.problems),
-        &document,
-    )?;
+    let problems = report.problems.iter().map(|problem| format!("Not passed: {problem}."));
+    let paragraphs = rates(&search).into_iter().chain(search.warnings()).chain(grounds).chain(problems);
+    let text: String = paragraphs.map(|paragraph| results::wrap(&paragraph, "")).collect();
+    batch.print_result(&format!("\n{text}{verdict}\n"), &document)?;
     Ok(match batch::exit_code(&report.runs) {
         0 if ending == SearchEnding::Interrupted => EXIT_INTERRUPTED,
         0 if !report.problems.is_empty() => EXIT_TOO_FEW_RUNS,
