@@ -323,6 +323,7 @@ impl Workload {
             ["value" | "values" | "samples" | "id_field"] => is_input,
             ["key_field" | "lockstep"] => is_input && is(&[Produce]),
             ["command" | "output" | "ordered" | "no_retry_duplicates" | "waits_for_timeouts"]
+            | ["port" | "tls" | "sasl" | "users" | "start_timeout" | "committed_offsets"]
             | ["setup" | "effects" | "check" | "expected", ..] => is(&[Service]),
             _ => true,
         };

@@ -5,16 +5,19 @@ use crate::{
     condition::{Measure, StepCondition},
     error::unknown,
     fault::TargetKind,
+    time_span::LONGEST,
 };
 use collections::SortedMap;
 use protocol::{api, error_code::ErrorCode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// The name under which `expected` lists the lines that the `effects` command prints. No topic can have it.
 pub const EFFECTS: &str = "(effects)";
 
 const INSTANCES_MAX: i32 = 8;
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 const RECORDS_DEFAULT: u64 = 24;
 const RECORDS_MAX: u64 = 10_000;
 /// A record must fit into the default `max.request.size`.
@@ -58,6 +61,34 @@ impl Workload {
     /// Returns the number of records in the input that this workload describes.
     pub fn input_records(&self) -> u64 {
         self.records.unwrap_or(if self.values.is_empty() { RECORDS_DEFAULT } else { self.values.len() as u64 })
+    }
+
+    /// Returns the name and the password of each of a service's SCRAM users.
+    pub fn scram_users(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = self.users.iter().filter_map(|user| user.split_once(':'));
+        all.filter(|(name, password)| !name.is_empty() && !password.is_empty())
+    }
+
+    /// Checks the keys that say how a service starts and connects.
+    fn check_start(&self) -> Result<(), InvalidValue> {
+        let fail = |key, message: &str| Err(InvalidValue::at(&[key], message));
+        if self.port == Some(0) {
+            return fail("port", "write the port of the service's bootstrap address, such as 9092");
+        }
+        if self.scram_users().collect::<SortedMap<_, _>>().len() < self.users.len() {
+            return fail("users", "write each user once, as NAME:PASSWORD");
+        }
+        let mut words = [&self.command, &self.setup, &self.effects, &self.check].into_iter().flatten();
+        if !self.tls && words.any(|word| word.contains("{ca}")) {
+            return fail("command", "only TLS has a file for {ca}: write --tls, or tls = true in a scenario");
+        }
+        if self.start_timeout.is_some_and(|timeout| timeout.0.is_zero() || timeout.0 > LONGEST) {
+            return fail("start_timeout", "the start timeout must be above 0 and at most 24h: write a time such as 2m");
+        }
+        if self.committed_offsets && self.topic.is_empty() {
+            return fail("committed_offsets", "a service without an input topic has no committed offsets: remove it");
+        }
+        Ok(())
     }
 
     fn check_input(&self) -> Result<(), InvalidValue> {
@@ -112,6 +143,12 @@ impl Scenario {
         self.workloads.iter_mut().find(|workload| workload.kind == WorkloadKind::Service)
     }
 
+    /// Returns how long the service may take to start and to fetch its input.
+    pub fn start_timeout(&self) -> Duration {
+        let default = START_TIMEOUT.max(self.expect.settles_within.unwrap_or_default().0);
+        self.service().and_then(|service| service.start_timeout).map_or(default, |timeout| timeout.0)
+    }
+
     /// Returns the number of records in all input of the service.
     pub fn input_count(&self) -> usize {
         let inputs = self.workloads.iter().filter(|load| load.describes_input());
@@ -157,7 +194,7 @@ impl Scenario {
             return fail("kind", "a scenario has one service: start several programs from a script");
         }
         if self.cluster.secured {
-            return fail("kind", "a service connects without a login: remove secured = true from [cluster]");
+            return fail("kind", "a service logs in with sasl = true: remove secured = true from [cluster]");
         }
         if service.command.first().is_none_or(String::is_empty) {
             return fail("command", "a service needs its program: write command = [\"python\", \"billing.py\"]");
@@ -189,6 +226,7 @@ impl Scenario {
         if service.ordered && service.output.is_empty() && service.effects.is_empty() {
             return fail("ordered", "a check has no order: write 'output' or 'effects', or remove 'ordered'");
         }
+        service.check_start()?;
         self.check_expected(service).map_err(|message| InvalidValue::at(&["expected"], message))
     }
 
@@ -305,6 +343,11 @@ expected = { out = 1 }
             ("output = [\"out\"]", "output = [\"in\"]", "is an input"),
             ("output = [\"out\"]", "", "write 'output', 'effects' or 'check'"),
             ("command = [\"billing\"]", "", "needs its program"),
+            ("\"billing\"]", "\"billing\", \"{ca}\"]", "write --tls"),
+            ("expected =", "users = [\"ann\"]\nexpected =", "as NAME:PASSWORD"),
+            ("expected =", "users = [\"ann:a\", \"ann:b\"]\nexpected =", "each user once"),
+            ("expected =", "port = 0\nexpected =", "such as 9092"),
+            ("id_field =", "tls = true\nid_field =", "does not use it"),
             ("\"order.id\"", "\"id\"", "sample 1 is not JSON with the field 'id'"),
             ("{ out = 1 }", "{ other = 1 }", "not among the service's outputs"),
             ("\"lose-response\"", "\"lose-response\", node = \"service 2\"", "service 2 does not exist"),

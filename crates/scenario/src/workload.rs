@@ -150,6 +150,28 @@ pub struct Workload {
     /// gregor ends them at once.
     #[serde(default, skip_serializing_if = "is_default")]
     pub waits_for_timeouts: bool,
+    /// A port on `localhost` that also leads to the brokers, for a service whose bootstrap address is fixed. Such runs
+    /// never overlap.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// Whether the service connects with TLS. The CA's certificate is in the PEM file `GREGOR_CA_FILE`, or `{ca}` in an
+    /// argument.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tls: bool,
+    /// Whether the service may log in with SASL. PLAIN and OAUTHBEARER accept any credentials.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sasl: bool,
+    /// The SCRAM users as which the service may log in, each as `"NAME:PASSWORD"`. They imply `sasl`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<String>,
+    /// How long the service may take to start and to fetch its input. The default is 30 s, or `settles_within` if that
+    /// is longer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_timeout: Option<TimeSpan>,
+    /// Whether the service's groups already have offsets, at the start of the input, as after an earlier deployment. A
+    /// group that only a restarted process names has none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub committed_offsets: bool,
     /// A command that resets the service's external state before each run. Such runs never overlap.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub setup: Vec<String>,
@@ -206,6 +228,12 @@ impl Workload {
             ordered: false,
             no_retry_duplicates: false,
             waits_for_timeouts: false,
+            port: None,
+            tls: false,
+            sasl: false,
+            users: Vec::new(),
+            start_timeout: None,
+            committed_offsets: false,
             setup: Vec::new(),
             effects: Vec::new(),
             check: Vec::new(),

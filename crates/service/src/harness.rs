@@ -3,6 +3,7 @@
 //! It consists of clients that use only `runtime`. In the simulator each has its own host, so faults of the network
 //! affect the service as they affect any client.
 
+mod committed_offsets;
 mod connection;
 mod faults;
 mod feeder;
@@ -16,9 +17,10 @@ use crate::{
     host::HostLink,
     input::{self, InputRecord},
     journal::{EntryKind, Journal, Process},
+    obstacle::Obstacles,
 };
 use client::{Backoff, Cluster, ClusterOptions, PartitionName};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use faults::{ArmedFault, Hold};
 use instance::{InstanceAction, InstanceState};
 use protocol::ids::PartitionIndex;
@@ -57,6 +59,7 @@ struct Shared {
     topic_names: Lock<TopicNames>,
     /// Held by the message that the timeline is looking at.
     gate: AsyncMutex<()>,
+    groups_with_offsets: AsyncMutex<SortedSet<String>>,
     /// How long the timeline takes to react to a message.
     reaction_time: Duration,
     /// Has a clone for each request in flight that concerns the input.
@@ -70,6 +73,7 @@ type SimulatedLink = (EventSource, mpsc::UnboundedSender<HostEvent>);
 struct State {
     journal: Journal,
     traffic: Traffic,
+    obstacles: Obstacles,
     bootstrap: Vec<String>,
     /// The tools, and then each instance.
     instances: Vec<InstanceState>,
@@ -141,6 +145,7 @@ impl Harness {
             changed: Arc::default(),
             topic_names: Lock::new(LockRank::ServiceTopicNames, TopicNames::default()),
             gate: AsyncMutex::new(()),
+            groups_with_offsets: AsyncMutex::default(),
             reaction_time,
             in_flight: Arc::new(()),
         }))
@@ -300,6 +305,9 @@ impl Shared {
                 }
                 HostEvent::Ran(result) => self.update(|state| state.tool_result = Some(result)),
                 HostEvent::Failed(why) => self.update(|state| state.give_up(why)),
+                HostEvent::Obstacle(obstacle) => self.update(|state| {
+                    state.obstacles.meet(obstacle, &state.journal).into_iter().for_each(|why| state.give_up(why));
+                }),
             }
         }
     }

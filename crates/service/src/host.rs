@@ -1,38 +1,50 @@
 //! The real side of a run: the service's processes and the sockets to which they connect. It carries out commands and
 //! reports events, and is never simulated.
 //!
-//! Each instance has its own loopback port for each broker, so a connection shows whose it is.
+//! Each instance has its own loopback port for each broker, so a connection shows whose it is. TLS and SASL end
+//! here, so the harness gets plain Kafka requests.
 
 #![allow(clippy::disallowed_methods, reason = "processes and their files are never simulated")]
 
+mod fixed_port;
+mod login;
 mod output;
 mod processes;
+mod tls;
 
 use crate::{
-    gateway::{HostCommand, HostEvent},
+    gateway::{HostCommand, HostEvent, TOOLS},
     input,
+    obstacle::Obstacle,
 };
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use collections::SortedMap;
+use login::{Login, Logins, Reception};
 use processes::Processes;
-use proxy::{FrameSink, FrameSource, Frames};
+use protocol::frame::{FrameError, FrameReader};
+use proxy::FrameSink;
 use runtime::{
-    net::{Listener, Stream},
+    net::{Listener, ReadHalf, Stream},
     sync::{Lock, LockRank, mpsc},
     task, time,
 };
 use scenario::Scenario;
 use std::{
     io,
+    net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
+use tls::ServiceTls;
 
 /// The address of every port.
 pub const LOOPBACK: &str = "127.0.0.1";
+
+/// The start of an output whose beginning is missing.
+pub const CUT: &str = "--- cut:";
 
 /// The recording and the simulated disks keep all requests in memory.
 const REQUEST_BYTES_MAX: usize = 128 << 20;
@@ -62,6 +74,9 @@ struct Sockets {
     connections: Lock<SortedMap<u64, mpsc::UnboundedSender<Bytes>>>,
     last_id: AtomicU64,
     request_bytes: AtomicUsize,
+    has_served_instance: AtomicBool,
+    tls: Option<ServiceTls>,
+    logins: Logins,
 }
 
 impl Host {
@@ -78,6 +93,9 @@ impl Host {
             connections: Lock::new(LockRank::ServiceHost, SortedMap::new()),
             last_id: AtomicU64::new(0),
             request_bytes: AtomicUsize::new(0),
+            has_served_instance: AtomicBool::new(false),
+            tls: service.tls.then(ServiceTls::new).transpose()?,
+            logins: Logins::new(service),
         });
         let (mut ports, mut tasks) = (vec![Vec::new(); service.clients as usize + 1], Vec::new());
         for (instance, ports) in ports.iter_mut().enumerate() {
@@ -88,12 +106,25 @@ impl Host {
             }
         }
         let lines = || input::generate(scenario).concat().into_iter().map(|record| record.value + "\n").collect();
-        let processes = Arc::new(Processes::new(service, &ports, service.topic.is_empty().then(lines), reported)?);
+        let authority = sockets.tls.as_ref().map(|tls| tls.authority.as_str());
+        let files = (service.topic.is_empty().then(lines), authority);
+        let processes = Arc::new(Processes::new(service, &ports, files, reported)?);
+        match service.port {
+            None => tasks.push(task::spawn("port-watch", fixed_port::watch_output(sockets.clone(), processes.clone()))),
+            Some(port) => match fixed_port::listen(port, scenario).await {
+                Ok(listeners) => tasks.extend(listeners.into_iter().map(|listener| {
+                    let counts = (service.clients as usize, scenario.cluster.brokers);
+                    let serving = fixed_port::serve(sockets.clone(), listener, processes.directory.clone(), counts);
+                    task::spawn("gateway-acceptor", serving)
+                })),
+                Err(why) => sockets.report(HostEvent::Failed(why)),
+            },
+        }
         tasks.push(task::spawn("host-commands", execute(commanded, sockets, processes.clone())));
         Ok((Self { processes, tasks }, HostLink { ports, commands, events }))
     }
 
-    /// Kills all processes of the run and deletes its directory. Returns the end of what each instance has printed.
+    /// Kills all processes of the run and deletes its directory. Returns what each instance has printed.
     pub async fn close(self) -> Vec<String> {
         for task in self.tasks {
             task.abort();
@@ -118,6 +149,15 @@ async fn execute(mut commands: mpsc::UnboundedReceiver<HostCommand>, sockets: Ar
     }
 }
 
+async fn accept(listener: &Listener) -> (Stream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
+            Err(_) => time::sleep(ACCEPT_BACKOFF).await,
+        }
+    }
+}
+
 impl Sockets {
     fn report(&self, event: HostEvent) {
         // The run may have ended.
@@ -126,16 +166,20 @@ impl Sockets {
 
     async fn accept(self: Arc<Self>, listener: Listener, instance: usize, broker: i32) {
         loop {
-            match listener.accept().await {
-                Ok((stream, _)) => {
-                    drop(task::spawn("gateway-connection", self.clone().serve(stream, instance, broker)))
-                }
-                Err(_) => time::sleep(ACCEPT_BACKOFF).await,
-            }
+            let serving = self.clone().serve(accept(&listener).await.0, (instance, broker), instance != TOOLS);
+            task::spawn("gateway-connection", serving);
         }
     }
 
-    async fn serve(self: Arc<Self>, stream: Stream, instance: usize, broker: i32) {
+    /// Serves one connection. Only the ports `of_service` have its TLS, and not those of the tools.
+    async fn serve(self: Arc<Self>, mut stream: Stream, (instance, broker): (usize, i32), of_service: bool) {
+        self.has_served_instance.fetch_or(instance != TOOLS, Relaxed);
+        if let Some(tls) = self.tls.as_ref().filter(|_| of_service) {
+            match tls.accept(stream).await {
+                Ok(encrypted) => stream = encrypted,
+                Err(obstacle) => return self.report(HostEvent::Obstacle(obstacle)),
+            }
+        }
         let (connection, (queue, mut responses)) = (self.last_id.fetch_add(1, Relaxed), mpsc::unbounded_channel());
         if self.connections.lock().len() >= CONNECTIONS_MAX {
             return self
@@ -145,16 +189,6 @@ impl Sockets {
         self.connections.lock().insert(connection, queue);
         self.report(HostEvent::Opened { connection, instance, broker });
         let (read, mut write) = stream.into_split();
-        let reading = async {
-            let mut requests = Frames::new(read, FRAME_BYTES_MAX);
-            while let Some(frame) = requests.next().await {
-                if self.request_bytes.fetch_add(frame.len() + REQUEST_OVERHEAD, Relaxed) > REQUEST_BYTES_MAX {
-                    let message = format!("it has sent over {} MiB: give it less to do", REQUEST_BYTES_MAX >> 20);
-                    return self.report(HostEvent::Failed(message));
-                }
-                self.report(HostEvent::Frame { connection, frame: frame.into() });
-            }
-        };
         let writing = async {
             // After a failed write, the requests that have arrived must still be read.
             while let Some(frame) = responses.recv().await {
@@ -162,10 +196,44 @@ impl Sockets {
             }
         };
         runtime::select! {
-            () = reading => {}
+            _ = self.read_requests(connection, read, of_service) => {}
             () = writing => {}
         }
         self.connections.lock().remove(&connection);
         self.report(HostEvent::Closed { connection });
+    }
+
+    /// Reports the requests of a connection, and responds to those of its login. Returns when it must close.
+    async fn read_requests(&self, connection: u64, mut socket: ReadHalf, of_service: bool) -> Option<()> {
+        let (reader, mut buffer, mut login) = (FrameReader::new(FRAME_BYTES_MAX), BytesMut::new(), Login::default());
+        loop {
+            let frame = match reader.next(&mut buffer) {
+                Ok(Some(frame)) => frame,
+                Ok(None) => {
+                    socket.read(&mut buffer).await.ok().filter(|count| *count > 0)?;
+                    continue;
+                }
+                Err(FrameError::BadLength { declared, .. }) => {
+                    self.report(HostEvent::Obstacle(match Obstacle::of_frame_length(declared) {
+                        Obstacle::TlsNotEnabled if !of_service => Obstacle::TlsFromTool,
+                        obstacle => obstacle,
+                    }));
+                    return None;
+                }
+                Err(_) => return None,
+            };
+            if self.request_bytes.fetch_add(frame.len() + REQUEST_OVERHEAD, Relaxed) > REQUEST_BYTES_MAX {
+                let message = format!("it has sent over {} MiB: give it less to do", REQUEST_BYTES_MAX >> 20);
+                self.report(HostEvent::Failed(message));
+                return None;
+            }
+            let Reception { response, obstacle } = login.receive(&self.logins, &frame);
+            obstacle.into_iter().for_each(|obstacle| self.report(HostEvent::Obstacle(obstacle)));
+            match response {
+                // A client awaits each response of a login, so none of the cluster's can be overtaken.
+                Some(response) => self.connections.lock().get(&connection)?.send(response).ok()?,
+                None => self.report(HostEvent::Frame { connection, frame: frame.into() }),
+            }
+        }
     }
 }

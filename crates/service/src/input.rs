@@ -1,6 +1,7 @@
 //! Pure. The input of a service, and the search for its ids in whatever the service writes.
 //!
-//! No schema is needed: an output belongs to each input whose id occurs in its key, its value or a header.
+//! No schema is needed: an output belongs to each input whose id occurs in its key, its value or a header, as text
+//! or inside base64.
 
 use collections::SortedSet;
 use protocol::record_batch::{RecordHeader, murmur2, partition_for_key};
@@ -99,8 +100,53 @@ fn record(load: &Workload, (index, number): (u32, u32), keys: &[String], partiti
     InputRecord { id, topic: load.topic.clone(), partition: by_key.unwrap_or(index as i32 % partitions), key, value }
 }
 
-/// Adds everything in `bytes` that has the form of an id, in either case.
+/// Adds everything in `bytes` that has the form of an id, in either case, or that decodes to one as base64.
+///
+/// Other text decodes to noise. That contains no id in practice: nine given bytes come by chance once in 2^70 places.
 pub fn scan(bytes: &[u8], found: &mut SortedSet<String>) {
+    scan_text(bytes, found);
+    let (mut sextets, mut rest) = (Vec::new(), bytes);
+    while !rest.is_empty() || !sextets.is_empty() {
+        let skipped = match (rest, rest.first().and_then(|symbol| sextet(*symbol))) {
+            // MIME breaks the lines, and JSON escapes the breaks.
+            ([b'\r' | b'\n', ..], _) => 1,
+            ([b'\\', b'r' | b'n', ..], _) => 2,
+            (_, Some(sextet)) => {
+                sextets.push(sextet);
+                1
+            }
+            (_, None) => {
+                scan_base64(&sextets, found);
+                sextets.clear();
+                rest.len().min(1)
+            }
+        };
+        rest = &rest[skipped..];
+    }
+}
+
+/// Returns the value of a symbol of either alphabet of base64 (RFC 4648, sections 4 and 5).
+fn sextet(symbol: u8) -> Option<u8> {
+    match symbol {
+        b'A'..=b'Z' => Some(symbol - b'A'),
+        b'a'..=b'z' => Some(symbol - b'a' + 26),
+        b'0'..=b'9' => Some(symbol - b'0' + 52),
+        b'+' | b'-' => Some(62),
+        b'/' | b'_' => Some(63),
+        _ => None,
+    }
+}
+
+/// Other letters may precede the encoded text, so any of four symbols may be the first of a group.
+fn scan_base64(sextets: &[u8], found: &mut SortedSet<String>) {
+    for start in (0..4).filter(|start| sextets.len() >= start + (PREFIX.len() + DIGITS) * 4 / 3) {
+        let pairs = sextets[start..].windows(2).zip((0..4).cycle()).filter(|(_, place)| *place < 3);
+        let decoded = pairs.map(|(pair, place)| pair[0] << (2 + 2 * place) | pair[1] >> (4 - 2 * place));
+        scan_text(&decoded.collect::<Vec<u8>>(), found);
+    }
+}
+
+fn scan_text(bytes: &[u8], found: &mut SortedSet<String>) {
     let mut start = 0;
     for run in bytes.chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit()) {
         let before = &bytes[start - start.min(PREFIX.len())..start];
@@ -151,6 +197,21 @@ mod tests {
         let mut found = SortedSet::new();
         scan(b"GR-000007,{\"n\":1977000012} 19770000130 21977000014 gr-00015 gr-0000161", &mut found);
         assert_eq!(Vec::from_iter(found), [id(7), id(12), id(16)]);
+    }
+
+    #[test]
+    fn scan_finds_ids_inside_base64_in_any_position_and_no_others() {
+        use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+        for (padding, prefix) in (0..3).flat_map(|padding| ["", "a", "ab", "v1_", "\""].map(|it| (padding, it))) {
+            let plain = [&[0xfb; 2][..padding], b"gr-000007 \xff\xfe 19770000130 1977000012"].concat();
+            let standard = BASE64_STANDARD.encode(&plain);
+            let wrapped = |end| format!("{}{end}{}", &standard[..8], &standard[8..]);
+            for text in [BASE64_URL_SAFE_NO_PAD.encode(&plain), wrapped(""), wrapped("\r\n"), wrapped("\\n")] {
+                let mut found = SortedSet::new();
+                scan(format!("{prefix}{text}").as_bytes(), &mut found);
+                assert_eq!(Vec::from_iter(found), [id(7), id(12)], "{prefix}{text}");
+            }
+        }
     }
 
     #[test]

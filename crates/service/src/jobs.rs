@@ -65,8 +65,13 @@ pub fn run_here(
     records: bool,
 ) -> Result<RunOutcome, BatchError> {
     let (scenario, mut warnings) = (&mut variant.scenario, Vec::new());
+    let live = |scenario: &Scenario| {
+        let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed))?;
+        block_on_real(crate::keep_output(scenario, &mut outcome, &recording.output, folder));
+        Ok::<_, BatchError>((outcome, recording))
+    };
     if needs_baseline(scenario) {
-        let (mut measured, _) = block_on_real(crate::run_live(&without_faults(scenario), job.seed))?;
+        let (mut measured, _) = live(&without_faults(scenario))?;
         if measured.failure.is_some() {
             blame_baseline(&mut measured);
             return Ok(measured);
@@ -74,7 +79,7 @@ pub fn run_here(
         expect_outputs_of(scenario, &measured);
         warnings.extend(measured.service.and_then(|summary| describe_filtering(scenario, &summary)));
     }
-    let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed))?;
+    let (mut outcome, recording) = live(scenario)?;
     let omitted: SortedSet<_> = outcome.omitted_steps.iter().map(|step| step.split(" (").next()).collect();
     let is_inconclusive = outcome.failure.is_none() && (1..=omitted.len()).contains(&scenario.timeline.len());
     let summary = outcome.service.get_or_insert_default();

@@ -4,14 +4,24 @@ use crate::{
     Harness, Host,
     explanation::output_paragraph,
     gateway::{EventSource, Pacer, Recording},
+    host::CUT,
+    jobs::is_unusable,
 };
 use runtime::{sync::mpsc, task, time};
 use scenario::{Defaults, Scenario};
-use sim::run::{self, RunOptions, RunOutcome};
-use std::{io, sync::Arc};
+use sim::{
+    batch::{BatchError, folder},
+    external::Paragraph,
+    run::{self, RunOptions, RunOutcome},
+};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 /// The properties with which a real service waits seconds, not a minute, for a rebalance or a failover.
-const SHORT_WAITS: [(&str, &str); 9] = [
+const SHORT_WAITS: [(&str, &str); 10] = [
     ("gregor.config.limits", "relaxed"),
     ("broker.heartbeat.interval.ms", "400"),
     ("broker.session.timeout.ms", "2000"),
@@ -22,6 +32,8 @@ const SHORT_WAITS: [(&str, &str); 9] = [
     ("transaction.state.log.num.partitions", "3"),
     // As in production, so that acks=all means two copies.
     ("min.insync.replicas", "2"),
+    // Also for the topics that the service creates, or it would stall with a single broker.
+    ("default.replication.factor", "3"),
 ];
 
 /// Returns the scenario as it runs. Unless it chooses other `defaults`, the server properties that it does not set have
@@ -33,7 +45,7 @@ pub fn with_short_waits(scenario: &Scenario) -> Scenario {
     let sets = |prefix| names.iter().any(|name| name.starts_with(prefix) && name.ends_with(".ms"));
     let applies = |name: &str| match name {
         _ if cluster.defaults != Defaults::Gregor || names.contains(name) => false,
-        "min.insync.replicas" => cluster.brokers >= 3,
+        "min.insync.replicas" | "default.replication.factor" => cluster.brokers >= 3,
         _ => ["broker.", "group.consumer."].into_iter().all(|prefix| !name.starts_with(prefix) || !sets(prefix)),
     };
     for (name, value) in SHORT_WAITS.into_iter().filter(|(name, _)| applies(name)) {
@@ -79,4 +91,27 @@ pub fn attach_output(outcome: &mut RunOutcome, output: &[String]) {
         let heading = if output.len() == 1 { "Service output".into() } else { format!("Output of service {instance}") };
         summary.explanation.extend(output_paragraph(heading, text));
     }
+}
+
+/// Writes all that a service has printed to a file, if it cannot be tested or fails without faults, and names the file
+/// in the explanation. The file is beside the run directory `folder`, or else in the temporary directory.
+pub async fn keep_output(scenario: &Scenario, outcome: &mut RunOutcome, output: &[String], folder: Option<&Path>) {
+    let is_wanted = is_unusable(outcome) || (outcome.failure.is_some() && scenario.timeline.is_empty());
+    if !is_wanted || output.iter().all(|text| text.trim().is_empty()) {
+        return;
+    }
+    let titled = |(instance, text)| format!("--- service {instance} ---\n{text}\n");
+    let text = if output.len() == 1 { output.concat() } else { (1..).zip(output).map(titled).collect() };
+    let write = async || -> Result<PathBuf, BatchError> {
+        let temporary = tempfile::Builder::new().prefix("gregor-service-").suffix(".log").disable_cleanup(true).clone();
+        let path = match folder {
+            Some(folder) => format!("{}.log", folder.display()).into(),
+            None => temporary.tempfile()?.path().to_owned(),
+        };
+        folder::write(&path, text.as_bytes()).await.map(|()| path)
+    };
+    let cut = if output.iter().any(|text| text.starts_with(CUT)) { " (too long: its beginning is cut)" } else { "" };
+    let line = write().await.map_or_else(|error| error.to_string(), |path| format!("{}{cut}", path.display()));
+    let paragraph = Paragraph { heading: "Whole output".into(), lines: vec![line], is_verbatim: true };
+    outcome.service.get_or_insert_default().explanation.push(paragraph);
 }

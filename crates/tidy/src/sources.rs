@@ -50,7 +50,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("node", &["protocol", "metadata", "storage", "controller", "broker", "runtime", "security"]),
     ("proxy", &["protocol", "runtime"]),
-    ("service", &["protocol", "client", "history", "proxy", "scenario", "sim", "supervisor", "runtime"]),
+    ("service", &["protocol", "client", "history", "proxy", "scenario", "sim", "supervisor", "runtime", "security"]),
     (
         "supervisor",
         &["protocol", "metadata", "client", "administration", "proxy", "scenario", "node", "runtime", "security"],

@@ -17,15 +17,18 @@ import org.apache.kafka.common.serialization.StringSerializer;
  *   <li>`--last-offset` duplicates records after a restart: it commits the offset of the last record, not the next one.
  *   <li>`--default-isolation` processes aborted input: the default `isolation.level` is `read_uncommitted`.
  * </ul>
+ *
+ * <p>An argument `KEY=VALUE` is a property of both clients.
  */
 public final class TransactionalRelay {
     private TransactionalRelay() {}
 
     public static void main(String[] args) {
         var mistakes = List.of(args);
-        var servers = System.getenv("KAFKA_BOOTSTRAP_SERVERS");
-        var config = new HashMap<String, Object>();
-        config.put("bootstrap.servers", servers);
+        var common = new HashMap<String, Object>(Map.of("bootstrap.servers", System.getenv("KAFKA_BOOTSTRAP_SERVERS")));
+        var properties = mistakes.stream().map(it -> it.split("=", 2)).filter(it -> it.length == 2);
+        properties.forEach(it -> common.put(it[0], it[1]));
+        var config = new HashMap<>(common);
         config.put("group.id", "service");
         config.put("auto.offset.reset", "earliest");
         config.put("enable.auto.commit", false);
@@ -34,7 +37,8 @@ public final class TransactionalRelay {
         }
         var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
         var id = "service-" + System.getenv("GREGOR_INSTANCE");
-        var producerConfig = Map.<String, Object>of("bootstrap.servers", servers, "transactional.id", id);
+        var producerConfig = new HashMap<>(common);
+        producerConfig.put("transactional.id", id);
         var producer = new KafkaProducer<>(producerConfig, new StringSerializer(), new StringSerializer());
         producer.initTransactions();
         consumer.subscribe(List.of("in"));

@@ -1,10 +1,13 @@
 // At least once with KafkaJS, which commits a record after its handler has returned. It exits if the consumer crashes.
 //
 // With --no-await it loses records: the handler returns before the output is acknowledged.
+// An argument that is a JSON object has further options of the client.
 const { Kafka, Partitioners, logLevel } = require('kafkajs')
 
 async function main() {
-  const kafka = new Kafka({ brokers: process.env.KAFKA_BOOTSTRAP_SERVERS.split(','), logLevel: logLevel.WARN })
+  const options = JSON.parse(process.argv.find((word) => word.startsWith('{')) ?? '{}')
+  const brokers = process.env.KAFKA_BOOTSTRAP_SERVERS.split(',')
+  const kafka = new Kafka({ brokers, logLevel: logLevel.WARN, ...options })
   const producer = kafka.producer({ createPartitioner: Partitioners.DefaultPartitioner })
   const consumer = kafka.consumer({ groupId: 'service' })
   consumer.on(consumer.events.CRASH, () => process.exit(1))

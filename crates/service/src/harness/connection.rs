@@ -74,6 +74,7 @@ pub async fn serve(shared: Arc<Shared>, instance: usize) {
 async fn proxy_one(own: ServiceConnection, Accepted { connection, instance, broker, requests }: Accepted) {
     let address = own.shared.update(|state| {
         state.journal.instances.entry(instance).and_modify(|status| status.has_connected = true);
+        state.obstacles.has_connected |= instance != TOOLS;
         state.bootstrap[broker as usize - 1].clone()
     });
     let forwarding = async {
@@ -149,6 +150,9 @@ impl ServiceConnection {
             let Some(body) = Format::of_response(head).decode_response(frame) else { return answered };
             let error = response_errors(head, frame).first().copied();
             self.shared.update(|state| {
+                if head.api_key == api::METADATA {
+                    state.obstacles.read_metadata(&body, &self.shared.scenario, &state.journal);
+                }
                 let names = &self.shared.topic_names.lock();
                 let response = Message { at: now(), process: self.process, api: head.api, body: &body, names };
                 state.traffic.on_response(&mut state.journal, &mut answered, response, error);
@@ -170,6 +174,7 @@ impl Interceptor for ServiceConnection {
         if self.process.instance == TOOLS {
             return None;
         }
+        Box::pin(self.shared.commit_first_offsets(self.process, head.api_key, &subjects.groups)).await;
         let unanswered = Arc::new(());
         let request = self.shared.update(|state| {
             state.requests.retain(|(_, request)| request.strong_count() > 0);

@@ -22,8 +22,6 @@ use std::{sync::Arc, time::Duration};
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often the output is read again while the verdict waits for it.
 const REREAD_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a service may take to connect and to read its input, unless `settles_within` is longer.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(shared: Arc<Shared>) {
@@ -39,7 +37,7 @@ pub async fn run(shared: Arc<Shared>) {
         },
         result = Box::pin(lead(&shared, &cluster)) => result,
     };
-    shared.update(|state| state.result = Some(result));
+    shared.update(|state| state.result = Some(state.obstacles.explain(result, &shared.scenario, &state.journal)));
     shared.report(ServiceProgress::Ended);
     // The gateway must go on pacing the simulation until the run has taken the result.
     std::future::pending().await
@@ -70,11 +68,11 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
         return unusable(why, &output);
     }
     shared.update(|state| state.is_set_up = true);
-    let limit = START_TIMEOUT.max(shared.scenario.expect.settles_within.unwrap_or_default().0);
+    let limit = shared.scenario.start_timeout();
     let deadline = now() + limit;
     while !shared.state.lock().journal.is_ready(now()) {
         if now() > deadline {
-            return unusable(shared.state.lock().why_not_ready(limit), "");
+            return unusable(crate::obstacle::why_not_ready(&shared.state.lock().journal, limit), "");
         }
         time::sleep(Duration::from_millis(1)).await;
     }
@@ -132,29 +130,6 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
             );
         }
         due = needed.unwrap_or(Duration::MAX).min(quiet.unwrap_or_default() + REREAD_INTERVAL);
-    }
-}
-
-impl State {
-    fn why_not_ready(&self, limit: Duration) -> String {
-        let (journal, seconds) = (&self.journal, limit.as_secs());
-        let unread: Vec<String> =
-            journal.partitions.iter().filter(|(_, it)| it.position.is_none()).map(|(tp, _)| tp.to_string()).collect();
-        match journal.instances.iter().find(|(_, status)| !status.has_connected) {
-            Some(_) if journal.instances.values().all(|status| !status.has_connected) => {
-                format!(
-                    "it did not connect within {seconds} s: let it use KAFKA_BOOTSTRAP_SERVERS, or write {{bootstrap}} in an argument"
-                )
-            }
-            Some((instance, _)) => {
-                format!("instance {instance} did not connect within {seconds} s: give each its own ports and files")
-            }
-            None if unread.is_empty() => format!("its group did not settle within {seconds} s"),
-            None => format!(
-                "it connected, but did not read {} within {seconds} s: name the topic that it reads as the input",
-                unread.join(", ")
-            ),
-        }
     }
 }
 
@@ -261,9 +236,7 @@ impl Shared {
                 "no line of --effects has the id of an input: print the ids, or judge an aggregate with --check".into()
             }
             Some(topic) => format!("it writes the ids of its input to '{topic}': name that topic as the output"),
-            None if state.journal.instances.values().all(|status| !status.has_connected) => {
-                "it never connected: let it use KAFKA_BOOTSTRAP_SERVERS, or write {bootstrap} in an argument".into()
-            }
+            None if state.journal.instances.values().all(|status| !status.has_connected) => "it has no output".into(),
             None if observation.outputs.is_empty() => {
                 "it has no output: check the output's name, and give it input that it accepts (--value or --samples)"
                     .into()

@@ -58,6 +58,14 @@ impl OutputTail {
         }
     }
 
+    /// Returns the last few lines.
+    pub fn latest(&self) -> String {
+        const BYTES_MAX: usize = 16 << 10;
+        let tail = self.bytes.lock();
+        let latest: Vec<u8> = tail.range(tail.len().saturating_sub(BYTES_MAX)..).copied().collect();
+        String::from_utf8_lossy(&latest).into_owned()
+    }
+
     /// Returns the text without what a JVM prints about the variable that the run sets.
     pub fn text(&self) -> String {
         let text = String::from_utf8_lossy(self.bytes.lock().make_contiguous()).into_owned();

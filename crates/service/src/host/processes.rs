@@ -2,7 +2,7 @@
 //!
 //! An instance is a process with all that it starts, as a container is. When its first process ends, so do the others.
 
-use super::{LOOPBACK, output::OutputTail};
+use super::{CUT, LOOPBACK, output::OutputTail, tls};
 use crate::gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult};
 use collections::SortedMap;
 use runtime::{
@@ -22,8 +22,12 @@ use std::{
 use supervisor::watchdog::{self, DIRECTORY_VARIABLE, INSTANCE_VARIABLE, ROUND_INTERVAL, Watchdog};
 
 /// How much is kept of what an instance prints, and of each stream of a command beside it.
-const INSTANCE_BYTES_MAX: usize = 256 << 10;
-const TOOL_BYTES_MAX: usize = 8 << 20;
+const OUTPUT_BYTES_MAX: usize = 8 << 20;
+/// The files with the certificate of the run's authority, and the variables that name the first. OpenSSL, Go and Node.js
+/// trust it by default.
+const CA_FILE: &str = "ca.pem";
+const JAVA_TRUST_STORE: &str = "ca.jks";
+const CA_VARIABLES: [&str; 3] = ["GREGOR_CA_FILE", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"];
 /// The variables with which gregor passes information to its own child processes.
 const PRIVATE_VARIABLES: [&str; 2] = ["GREGOR_CALLER_CODE_VERSION", "RUST_BACKTRACE"];
 
@@ -31,7 +35,8 @@ pub struct Processes {
     command: Vec<String>,
     /// The bootstrap servers of the tools and of each instance.
     bootstrap: Vec<String>,
-    directory: PathBuf,
+    pub directory: PathBuf,
+    has_tls: bool,
     /// The input of a service that reads no topic.
     input: Option<PathBuf>,
     /// What the tools and each instance have printed.
@@ -51,18 +56,23 @@ impl Processes {
     pub fn new(
         service: &Workload,
         ports: &[Vec<u16>],
-        input: Option<String>,
+        (input, authority): (Option<String>, Option<&str>),
         events: mpsc::UnboundedSender<HostEvent>,
     ) -> io::Result<Self> {
         let watchdog = Watchdog::start(&["sim", "watchdog"], None)?;
         let (directory, path) = (watchdog.directory.clone(), watchdog.directory.join("input.txt"));
+        if let Some(authority) = authority {
+            fs::write(directory.join(CA_FILE), authority)?;
+            fs::write(directory.join(JAVA_TRUST_STORE), tls::java_trust_store(authority))?;
+        }
         let addresses = |ports: &Vec<u16>| ports.iter().map(|port| format!("{LOOPBACK}:{port}")).collect::<Vec<_>>();
         Ok(Self {
             command: service.command.clone(),
             bootstrap: ports.iter().map(|ports| addresses(ports).join(",")).collect(),
             directory,
+            has_tls: authority.is_some(),
             input: input.map(|lines| fs::write(&path, lines).map(|()| path)).transpose()?,
-            output: ports.iter().map(|_| OutputTail::new(INSTANCE_BYTES_MAX)).collect(),
+            output: ports.iter().map(|_| OutputTail::new(OUTPUT_BYTES_MAX)).collect(),
             events,
             state: Lock::new(
                 LockRank::ServiceProcesses,
@@ -90,9 +100,10 @@ impl Processes {
     /// Returns a command with the environment of an instance, or of the tools.
     fn command(&self, words: &[String], instance: usize) -> io::Result<Command> {
         let (bootstrap, input) = (&self.bootstrap[instance], self.input.as_deref().unwrap_or(Path::new("")));
+        let ca = self.directory.join(CA_FILE);
         let expand = |word: &String| {
             let word = word.replace("{bootstrap}", bootstrap).replace("{instance}", &instance.to_string());
-            word.replace("{input}", &input.to_string_lossy())
+            word.replace("{input}", &input.to_string_lossy()).replace("{ca}", &ca.to_string_lossy())
         };
         let mut command = Command::new(&words[0]);
         command.args(words[1..].iter().map(expand)).process_group(0);
@@ -101,11 +112,17 @@ impl Processes {
         for name in PRIVATE_VARIABLES {
             command.env_remove(name);
         }
+        let ca_variables = if instance == TOOLS { &CA_VARIABLES[..1] } else { &CA_VARIABLES };
+        command.envs(ca_variables.iter().filter(|_| self.has_tls).map(|name| (name, &ca)));
         if instance != TOOLS {
             // Kafka Streams keeps its state in the JVM's temporary directory, and locks it.
             let temporary = self.directory.join(format!("tmp-{instance}"));
             fs::create_dir_all(&temporary)?;
-            let options = std::env::var("JAVA_TOOL_OPTIONS").unwrap_or_default();
+            let mut options = std::env::var("JAVA_TOOL_OPTIONS").unwrap_or_default();
+            if self.has_tls {
+                let store = self.directory.join(JAVA_TRUST_STORE);
+                options = format!("\"-Djavax.net.ssl.trustStore={}\" {options}", store.display());
+            }
             command.env("JAVA_TOOL_OPTIONS", format!("\"-Djava.io.tmpdir={}\" {options}", temporary.display()));
             // A killed process would lose what it has buffered.
             command.env("TMPDIR", temporary).env(INSTANCE_VARIABLE, instance.to_string()).env("PYTHONUNBUFFERED", "1");
@@ -181,7 +198,7 @@ impl Processes {
     fn try_run(self: &Arc<Self>, words: &[String], stdin: &str) -> io::Result<()> {
         let input = tempfile::NamedTempFile::with_prefix_in(".", &self.directory)?;
         fs::write(input.path(), stdin)?;
-        let [stdout, stderr] = [(); 2].map(|()| OutputTail::new(TOOL_BYTES_MAX));
+        let [stdout, stderr] = [(); 2].map(|()| OutputTail::new(OUTPUT_BYTES_MAX));
         let child =
             self.command(words, TOOLS)?.stdin(input.reopen()?).stdout(stdout.pipe()?).stderr(stderr.pipe()?).spawn()?;
         self.state.lock().watchdog.toggle(Pid::from_child(&child));
@@ -191,18 +208,27 @@ impl Processes {
             [&stdout, &stderr].into_iter().for_each(OutputTail::await_end);
             this.report(match stdout.is_full() {
                 true => {
-                    HostEvent::Failed(format!("'{name}' has printed {} MiB: let it print less", TOOL_BYTES_MAX >> 20))
+                    HostEvent::Failed(format!("'{name}' has printed {} MiB: let it print less", OUTPUT_BYTES_MAX >> 20))
                 }
                 false => HostEvent::Ran(ToolResult { exit, stdout: stdout.text(), stderr: stderr.text() }),
             });
         })
     }
 
+    /// Returns the last lines that each instance has printed so far.
+    pub fn latest_output(&self) -> impl Iterator<Item = String> {
+        self.output[TOOLS + 1..].iter().map(|tail| tail.latest())
+    }
+
     /// Kills all processes, and returns what each instance has printed.
     pub fn close(&self) -> Vec<String> {
         // A directory that stays behind does not change the verdict.
         self.state.lock().watchdog.finish().ok();
-        self.output[TOOLS + 1..].iter().inspect(|tail| tail.await_end()).map(|tail| tail.text()).collect()
+        let text = |tail: &Arc<OutputTail>| match tail.is_full() {
+            true => format!("{CUT} only the last {} MiB are kept ---\n{}", OUTPUT_BYTES_MAX >> 20, tail.text()),
+            false => tail.text(),
+        };
+        self.output[TOOLS + 1..].iter().inspect(|tail| tail.await_end()).map(text).collect()
     }
 }
 

@@ -53,6 +53,7 @@ pub async fn play(scenario: &Scenario, nodes: &Nodes, format: OutputFormat) -> R
     let mut outcome = RunOutcome { failure, faults: played.faults, omitted_steps, ..RunOutcome::default() };
     result.complete(scenario, &mut outcome);
     service::attach_output(&mut outcome, &output);
+    service::keep_output(scenario, &mut outcome, &output, None).await;
     Ok(outcome)
 }
 

@@ -69,6 +69,24 @@ pub struct ServiceArgs {
     /// without progress, or after 35s if that is longer
     #[arg(long, value_name = "TIME", requires = "command", value_parser = TimeSpan::parse)]
     settles_within: Option<TimeSpan>,
+    /// Also listen on this port of localhost, for a service whose bootstrap address is fixed; runs then do not overlap
+    #[arg(long, value_name = "N", requires = "command")]
+    port: Option<u16>,
+    /// The service connects with TLS. The CA's certificate is in the PEM file $GREGOR_CA_FILE, or {ca} in an argument
+    #[arg(long, requires = "command")]
+    tls: bool,
+    /// The service logs in with SASL; PLAIN and OAUTHBEARER accept any credentials
+    #[arg(long, requires = "command")]
+    sasl: bool,
+    /// The service logs in as this SCRAM user (repeatable); implies --sasl
+    #[arg(long, value_name = "NAME:PASSWORD", requires = "command")]
+    user: Vec<String>,
+    /// How long the service may take to start and to fetch its input (default: 30s)
+    #[arg(long, value_name = "TIME", requires = "command", value_parser = TimeSpan::parse)]
+    start_timeout: Option<TimeSpan>,
+    /// The service's groups already have offsets, at the start of the input, as after an earlier deployment
+    #[arg(long, requires = "command")]
+    committed_offsets: bool,
     /// Also abort transactions on the input, which the service must not process (default: only for exactly-once)
     #[arg(long)]
     pub aborted_input: bool,
@@ -141,6 +159,12 @@ impl ServiceArgs {
             output: self.output_topic.clone(),
             ordered: self.ordered,
             no_retry_duplicates: self.no_retry_duplicates,
+            port: self.port,
+            tls: self.tls,
+            sasl: self.sasl,
+            users: self.user.clone(),
+            start_timeout: self.start_timeout,
+            committed_offsets: self.committed_offsets,
             setup: in_shell(&self.setup),
             effects: in_shell(&self.effects),
             check: in_shell(&self.check),

@@ -19,9 +19,9 @@ pub fn run(
     (args, batch): (&ServiceArgs, &BatchArgs),
     limits: &SearchLimits,
 ) -> Result<u8, CliError> {
-    let has_setup = scenario.service().is_some_and(|service| !service.setup.is_empty());
-    if has_setup && batch.jobs > Some(1) {
-        return Err(CliError::usage("runs with a setup command share their state: remove --jobs"));
+    let takes_turns = scenario.service().is_some_and(|service| !service.setup.is_empty() || service.port.is_some());
+    if takes_turns && batch.jobs > Some(1) {
+        return Err(CliError::usage("runs with a setup command or a fixed port cannot overlap: remove --jobs"));
     }
     if batch.hashes {
         return Err(CliError::usage("the runs of a service differ in their hashes: remove --hashes; -o json has them"));
@@ -29,7 +29,7 @@ pub fn run(
     let (files, started_at) = (batch.open_files()?, time::now());
     batch.print_status(&scenario.title);
     let options = SearchOptions {
-        parallel: if has_setup { 1 } else { parallel(batch.jobs) },
+        parallel: if takes_turns { 1 } else { parallel(batch.jobs) },
         out: &batch.out,
         aborts_input: args.aborted_input,
         keeps_going: args.keep_going,

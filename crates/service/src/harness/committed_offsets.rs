@@ -1,0 +1,39 @@
+//! Gives a service's groups the offsets that an earlier deployment would have left.
+//!
+//! The user need not name the groups: the first request that names one waits until its offsets are committed.
+
+use super::Shared;
+use crate::journal::Process;
+use client::{Admin, Offset, OffsetAndMetadata};
+use protocol::api::{self, ApiKey};
+use std::time::Duration;
+
+/// The requests with which a consumer can begin to use its group.
+const FIRST_REQUESTS: [ApiKey; 4] =
+    [api::FIND_COORDINATOR, api::JOIN_GROUP, api::CONSUMER_GROUP_HEARTBEAT, api::OFFSET_FETCH];
+/// How long the admin client retries.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Shared {
+    /// Commits the start of the input for each group that a request is the first to name.
+    pub(super) async fn commit_first_offsets(&self, process: Process, api: ApiKey, groups: &[String]) {
+        // Offsets would hide the loss of a service that makes up a new group at each start.
+        if !self.service.committed_offsets || !FIRST_REQUESTS.contains(&api) || process.incarnation > 1 {
+            return;
+        }
+        let mut done = self.groups_with_offsets.lock().await;
+        for group in groups {
+            if group.is_empty() || done.contains(group) {
+                continue;
+            }
+            // The topics of a run start empty.
+            let start = OffsetAndMetadata { offset: Offset(0), leader_epoch: None, metadata: String::new() };
+            let offsets = self.state.lock().journal.partitions.keys().map(|tp| (tp.clone(), start.clone())).collect();
+            let results = Admin::new(self.client(), COMMIT_TIMEOUT).alter_group_offsets(group, &offsets).await;
+            if let Err(error) = results.and_then(|all| all.into_values().collect::<Result<(), _>>()) {
+                self.update(|state| state.give_up(format!("the offsets of '{group}' cannot be committed: {error}")));
+            }
+            done.insert(group.clone());
+        }
+    }
+}

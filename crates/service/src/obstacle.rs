@@ -1,0 +1,253 @@
+//! Pure. What keeps a service from working with the cluster as it is set up, and the option that removes it.
+//!
+//! A client hides most of these behind retries, so they would otherwise show only as a timeout. One that no service can
+//! get past ends the run at once. The others explain a run that ends badly.
+
+use crate::journal::Journal;
+use collections::SortedSet;
+use protocol::{
+    api::{self, ApiKey, Plane},
+    error_code::ErrorCode,
+    tree::Struct,
+};
+use scenario::Scenario;
+use serde::{Deserialize, Serialize};
+use sim::{external::UNUSABLE, run::ServiceResult};
+use std::{fmt, time::Duration};
+
+/// Kafka's default port. Setups with containers use 19092, 29092 and so on.
+const KAFKA_PORT: u16 = 9_092;
+/// A service cannot do without the APIs that carry its records and its offsets.
+const ESSENTIAL: [ApiKey; 5] = [api::PRODUCE, api::FETCH, api::LIST_OFFSETS, api::OFFSET_COMMIT, api::OFFSET_FETCH];
+/// How many obstacles are kept. A service may ask for ever new topics.
+const OBSTACLES_MAX: usize = 100;
+const NOT_CONNECTED: &str = "let it use KAFKA_BOOTSTRAP_SERVERS or {bootstrap} in an argument, write --port if its \
+                             address is fixed";
+
+/// Something that a service has tried in vain.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Obstacle {
+    /// It has printed that this port of `localhost` refuses its connections.
+    FixedPort(u16),
+    TlsNotEnabled,
+    TlsFromTool,
+    TlsNotUsed,
+    /// With the error of the handshake.
+    TlsFailed(String),
+    /// It has closed a connection during the TLS handshake, as a probe of the port does too.
+    TlsAbandoned,
+    /// With the mechanism.
+    SaslNotEnabled(String),
+    UnknownMechanism(String),
+    /// With the user and the reason.
+    LoginFailed(Option<String>, String),
+    Refused {
+        api: i16,
+        version: i16,
+    },
+    /// With the length that a frame declares.
+    BadFrame(i32),
+    UnknownTopic(String),
+}
+
+impl Obstacle {
+    /// Returns what a frame's impossible length means.
+    pub fn of_frame_length(declared: i32) -> Self {
+        // A TLS record starts with its type, 22 for a handshake, and the major version 3 (RFC 8446, section 5.1).
+        if declared.to_be_bytes().starts_with(&[22, 3]) { Self::TlsNotEnabled } else { Self::BadFrame(declared) }
+    }
+
+    /// Finds a client's complaint that nothing listens on Kafka's usual port of this host.
+    pub fn in_output(output: &str) -> Option<Self> {
+        let complaints = output.lines().filter(|line| {
+            let line = line.to_lowercase();
+            line.contains("refused") || line.contains("could not be established")
+        });
+        let rests = complaints
+            .flat_map(|line| ["localhost:", "127.0.0.1:", "::1]:", "::1:"].map(|host| line.split(host).skip(1)))
+            .flatten();
+        let mut ports = rests.filter_map(|rest| rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok());
+        ports.find(|port| port % 10_000 == KAFKA_PORT).map(Self::FixedPort)
+    }
+
+    /// Returns whether no service works in spite of it. A client may probe for other APIs, or wait for a topic.
+    fn is_decisive(&self) -> bool {
+        match self {
+            Self::Refused { api, .. } => ESSENTIAL.contains(&ApiKey(*api)),
+            Self::TlsAbandoned | Self::BadFrame(_) | Self::UnknownTopic(_) => false,
+            Self::FixedPort(_) | Self::TlsNotEnabled | Self::TlsFromTool | Self::TlsNotUsed | Self::TlsFailed(_) => {
+                true
+            }
+            Self::SaslNotEnabled(_) | Self::UnknownMechanism(_) | Self::LoginFailed(..) => true,
+        }
+    }
+}
+
+/// A clause that starts with `it` or `its`, which is the service.
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const TRUST: &str = "let it trust the PEM file $GREGOR_CA_FILE, which is {ca} in an argument";
+        match self {
+            Self::FixedPort(port) => write!(f, "it tries to connect to localhost:{port}: write --port {port}"),
+            Self::TlsNotEnabled => write!(f, "it connects with TLS: write --tls"),
+            Self::TlsFromTool => write!(f, "it has a command that connects with TLS: only the service itself may"),
+            Self::TlsNotUsed => write!(f, "it connects without TLS: remove --tls"),
+            Self::TlsFailed(error) => write!(f, "its TLS handshake failed ({error}): {TRUST}"),
+            Self::TlsAbandoned => write!(f, "it closed a connection during the TLS handshake: {TRUST}"),
+            Self::SaslNotEnabled(name) if name.starts_with("SCRAM") => {
+                write!(f, "it logs in with SASL {name}: write --user NAME:PASSWORD")
+            }
+            Self::SaslNotEnabled(name) => write!(f, "it logs in with SASL {name}: write --sasl"),
+            Self::UnknownMechanism(name) => {
+                write!(f, "it logs in with SASL {name}: let it use PLAIN or OAUTHBEARER (--sasl), or SCRAM (--user)")
+            }
+            Self::LoginFailed(Some(user), reason) => {
+                write!(f, "its SCRAM login failed ({reason}): write --user {user}:PASSWORD, with its password")
+            }
+            Self::LoginFailed(None, reason) => write!(f, "its login failed ({reason}): check its SASL settings"),
+            Self::Refused { api, version } => match api::find(ApiKey(*api)).filter(|api| api.is_on(Plane::Client)) {
+                Some(api::Api { name, min, max, .. }) => write!(
+                    f,
+                    "it sent {name} version {version}, but the cluster serves versions {min} to {max}: update its \
+                     client, or the Kafka version that it is set to"
+                ),
+                None => write!(f, "it sent a request with the API key {api}, which the cluster does not serve"),
+            },
+            Self::BadFrame(bytes) => {
+                write!(f, "it sent something other than a Kafka request, or one that is too large ({bytes} bytes)")
+            }
+            Self::UnknownTopic(name) => write!(
+                f,
+                "it asked for the topic '{name}', which does not exist: write --output-topic {name}, or --input-topic \
+                 if it reads it"
+            ),
+        }
+    }
+}
+
+/// The obstacles of one run.
+#[derive(Default)]
+pub struct Obstacles {
+    met: SortedSet<Obstacle>,
+    /// Whether any process of the service has connected.
+    pub has_connected: bool,
+}
+
+impl Obstacles {
+    /// Records an obstacle. Returns why the service cannot be tested, if that is now certain.
+    pub fn meet(&mut self, obstacle: Obstacle, journal: &Journal) -> Option<String> {
+        let why = (obstacle.is_decisive() && !journal.has_had_fault()).then(|| obstacle.to_string());
+        // A fault may end a process during a handshake.
+        if self.met.len() < OBSTACLES_MAX && !(obstacle == Obstacle::TlsAbandoned && journal.has_had_fault()) {
+            self.met.insert(obstacle);
+        }
+        why
+    }
+
+    /// Takes a broker's Metadata response. A topic is no obstacle once the service or the broker has created it.
+    pub fn read_metadata(&mut self, response: &Struct, scenario: &Scenario, journal: &Journal) {
+        for topic in response.structs("topics").filter(|topic| scenario.topic(topic.text("name")).is_none()) {
+            let obstacle = Obstacle::UnknownTopic(topic.text("name").to_owned());
+            match ErrorCode::from_wire(topic.number("error_code") as i16) {
+                ErrorCode::UnknownTopicOrPartition => drop(self.meet(obstacle, journal)),
+                _ => drop(self.met.remove(&obstacle)),
+            }
+        }
+    }
+
+    /// Adds the first obstacle to the result of a service that cannot be tested or has stalled, and warns of outputs
+    /// that are not judged.
+    pub fn explain(&self, mut result: ServiceResult, scenario: &Scenario, journal: &Journal) -> ServiceResult {
+        result.summary.warnings.extend(unjudged_topics(scenario, journal).into_iter().map(|name| {
+            format!("the service wrote ids to '{name}', which is not judged: write --output-topic {name}")
+        }));
+        let is_stuck = |name: &str| [UNUSABLE, crate::search::STALLED].contains(&name);
+        let Some(failure) = result.failure.as_mut().filter(|failure| is_stuck(&failure.name)) else { return result };
+        match self.met.iter().min_by_key(|it| !it.is_decisive()).map(Obstacle::to_string) {
+            Some(obstacle) if !failure.what.contains(&obstacle) => {
+                failure.what += &format!("; {obstacle}");
+                let causes = result.summary.explanation.iter_mut().filter(|it| it.heading == "Likely cause");
+                causes.for_each(|cause| cause.lines.insert(0, format!("I{}.", &obstacle[1..])));
+            }
+            // Advice follows a colon, and a message that has some needs no guess.
+            None if !self.has_connected && !failure.what.contains(':') && journal.has_started() => {
+                failure.what += &format!("; it never connected: {NOT_CONNECTED}");
+            }
+            _ => {}
+        }
+        result
+    }
+}
+
+/// Returns the topics outside the scenario to which the service has written ids, except those of Kafka Streams.
+fn unjudged_topics(scenario: &Scenario, journal: &Journal) -> SortedSet<String> {
+    let writes = journal.exchanges().filter(|(_, exchange)| exchange.api.key == api::PRODUCE);
+    let topics: SortedSet<&str> = writes.flat_map(|(_, it)| &it.parts).map(|part| &*part.tp.topic).collect();
+    let is_internal = |name: &str| name.ends_with("-changelog") || name.ends_with("-repartition");
+    topics.into_iter().filter(|name| scenario.topic(name).is_none() && !is_internal(name)).map(str::to_owned).collect()
+}
+
+impl Journal {
+    fn has_started(&self) -> bool {
+        self.instances.values().any(|status| status.incarnation > 0)
+    }
+}
+
+/// Says what a service has failed to do within its start timeout.
+pub fn why_not_ready(journal: &Journal, limit: Duration) -> String {
+    const SLOW: &str = "or raise --start-timeout";
+    let seconds = limit.as_secs_f64();
+    let unread: Vec<String> =
+        journal.partitions.iter().filter(|(_, it)| it.position.is_none()).map(|(tp, _)| tp.to_string()).collect();
+    match journal.instances.iter().find(|(_, status)| !status.has_connected) {
+        Some(_) if journal.instances.values().all(|status| !status.has_connected) => {
+            format!("it did not connect within {seconds} s: {NOT_CONNECTED}, {SLOW}")
+        }
+        Some((instance, _)) => {
+            format!("instance {instance} did not connect within {seconds} s: give each its own ports and files, {SLOW}")
+        }
+        None if unread.is_empty() => format!("its group did not settle within {seconds} s: raise --start-timeout"),
+        None => format!(
+            "it connected, but did not read {} within {seconds} s: name the topic that it reads as the input, {SLOW}",
+            unread.join(", ")
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::{EntryKind, Process};
+    use sim::run::RunFailure;
+
+    #[test]
+    fn fixed_port_is_read_from_complaint_of_each_client_but_not_from_other_lines() {
+        for (line, port) in [
+            ("localhost:9092/bootstrap: Connect to ipv4#127.0.0.1:9092 failed: Connection refused", Some(9_092)),
+            ("Connection to node -1 (localhost/127.0.0.1:29092) could not be established.", Some(29_092)),
+            ("Connection error: connect ECONNREFUSED ::1:9092", Some(9_092)),
+            ("dial tcp [::1]:19092: connect: connection refused", Some(19_092)),
+            ("bootstrap.servers = [localhost:9092]", None),
+            ("Connection to localhost:5432 refused", None),
+        ] {
+            assert_eq!(Obstacle::in_output(line), port.map(Obstacle::FixedPort), "{line}");
+        }
+    }
+
+    #[test]
+    fn refused_version_ends_run_only_if_essential_and_before_faults_and_else_explains_stall() {
+        let (mut obstacles, mut journal) = (Obstacles::default(), Journal::default());
+        let refused = |key: ApiKey, version| Obstacle::Refused { api: key.0, version };
+        assert_eq!(obstacles.meet(refused(api::METADATA, 99), &journal), None);
+        assert!(obstacles.meet(refused(api::PRODUCE, 2), &journal).unwrap().contains("Produce version 2"));
+        journal.add(Duration::ZERO, Process::default(), EntryKind::Fault("kill".into()));
+        assert_eq!(obstacles.meet(refused(api::PRODUCE, 2), &journal), None);
+        let explained = |name: &str| {
+            let failure = Some(RunFailure { name: name.into(), what: "x".into(), ..RunFailure::default() });
+            let result = ServiceResult { failure, ..ServiceResult::default() };
+            obstacles.explain(result, &Scenario::default(), &journal).failure.unwrap().what
+        };
+        assert!(explained("stalled").starts_with("x; it sent Produce version 2, but the cluster serves versions 3 to"));
+        assert_eq!(explained("lost"), "x");
+    }
+}
