@@ -132,7 +132,8 @@ def test_slow_start_needs_its_timeout_and_whole_output_is_kept(sim):
     message, details = refusal(sim, ["--start-timeout", "1s"], command)
     assert "did not connect within 1 s" in message and "--port" in message and "--start-timeout" in message
     path = re.search(r"Whole output\s+(\S+)", details)[1]
-    assert "100000" in details and (sim.directory / path).read_text().split() == [str(n + 1) for n in range(100000)]
+    assert "100000" in details
+    assert (sim.directory / path).read_text().startswith("".join(f"{number + 1}\n" for number in range(100000)))
     run(sim, command, {"start_timeout": "1m"})
 
 

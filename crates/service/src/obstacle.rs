@@ -193,6 +193,14 @@ impl Journal {
     }
 }
 
+/// Returns what to add to a message without advice, if the service has printed that a topic is unknown. The wire need
+/// not show that: kafka-go asks for all topics, and looks for its own among them.
+pub fn advice_from_output(what: &str, output: &[String]) -> Option<&'static str> {
+    let complains = |text: &String| text.to_lowercase().contains("unknown topic");
+    (!what.contains(':') && output.iter().any(complains))
+        .then_some("; it has printed that a topic is unknown: name each with --output-topic or --input-topic")
+}
+
 /// Says what a service has failed to do within its start timeout.
 pub fn why_not_ready(journal: &Journal, limit: Duration) -> String {
     const SLOW: &str = "or raise --start-timeout";

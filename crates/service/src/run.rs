@@ -6,12 +6,13 @@ use crate::{
     gateway::{EventSource, Pacer, Recording},
     host::CUT,
     jobs::is_unusable,
+    obstacle,
 };
 use runtime::{sync::mpsc, task, time};
 use scenario::{Defaults, Scenario};
 use sim::{
     batch::{BatchError, folder},
-    external::Paragraph,
+    external::{Paragraph, UNUSABLE},
     run::{self, RunOptions, RunOutcome},
 };
 use std::{
@@ -86,6 +87,9 @@ pub fn replay(scenario: &Scenario, seed: u64, recording: Recording, options: Run
 
 /// Adds the end of what each instance has printed to the explanation of a failed run.
 pub fn attach_output(outcome: &mut RunOutcome, output: &[String]) {
+    if let Some(failure) = outcome.failure.as_mut().filter(|failure| failure.name == UNUSABLE) {
+        failure.what.extend(obstacle::advice_from_output(&failure.what, output));
+    }
     let summary = outcome.service.get_or_insert_default();
     for (instance, text) in (1..).zip(output).filter(|_| outcome.failure.is_some()) {
         let heading = if output.len() == 1 { "Service output".into() } else { format!("Output of service {instance}") };
