@@ -141,7 +141,7 @@ fn sextet(symbol: u8) -> Option<u8> {
 fn scan_base64(sextets: &[u8], found: &mut SortedSet<String>) {
     for start in (0..4).filter(|start| sextets.len() >= start + (PREFIX.len() + DIGITS) * 4 / 3) {
         let pairs = sextets[start..].windows(2).zip((0..4).cycle()).filter(|(_, place)| *place < 3);
-        let decoded = pairs.map(|(pair, place)| pair[0] << (2 + 2 * place) | pair[1] >> (4 - 2 * place));
+        let decoded = pairs.map(|(pair, place)| (pair[0] << (2 + 2 * place)) | (pair[1] >> (4 - 2 * place)));
         scan_text(&decoded.collect::<Vec<u8>>(), found);
     }
 }

@@ -21,8 +21,8 @@ const KAFKA_PORT: u16 = 9_092;
 const ESSENTIAL: [ApiKey; 5] = [api::PRODUCE, api::FETCH, api::LIST_OFFSETS, api::OFFSET_COMMIT, api::OFFSET_FETCH];
 /// How many obstacles are kept. A service may ask for ever new topics.
 const OBSTACLES_MAX: usize = 100;
-const NOT_CONNECTED: &str = "let it use KAFKA_BOOTSTRAP_SERVERS or {bootstrap} in an argument, write --port if its \
-                             address is fixed";
+const NOT_CONNECTED: &str =
+    "give it $KAFKA_BOOTSTRAP_SERVERS or {bootstrap} in an argument, or write --port for a fixed address";
 
 /// Something that a service has tried in vain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -171,7 +171,7 @@ impl Obstacles {
             }
             // Advice follows a colon, and a message that has some needs no guess.
             None if !self.has_connected && !failure.what.contains(':') && journal.has_started() => {
-                failure.what += &format!("; it never connected: {NOT_CONNECTED}");
+                failure.what += &format!("; it never connected: if that is the cause, {NOT_CONNECTED}");
             }
             _ => {}
         }
@@ -209,7 +209,7 @@ pub fn why_not_ready(journal: &Journal, limit: Duration) -> String {
         journal.partitions.iter().filter(|(_, it)| it.position.is_none()).map(|(tp, _)| tp.to_string()).collect();
     match journal.instances.iter().find(|(_, status)| !status.has_connected) {
         Some(_) if journal.instances.values().all(|status| !status.has_connected) => {
-            format!("it did not connect within {seconds} s: {NOT_CONNECTED}, {SLOW}")
+            format!("it did not connect within {seconds} s: {NOT_CONNECTED}, or --start-timeout for a slow start")
         }
         Some((instance, _)) => {
             format!("instance {instance} did not connect within {seconds} s: give each its own ports and files, {SLOW}")
