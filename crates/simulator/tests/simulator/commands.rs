@@ -255,7 +255,8 @@ fn service_that_cannot_be_tested_is_a_usage_error_with_its_output() {
     project.write("crash.sh", "echo 'no such database' >&2; exit 3");
     for (command, expected) in [
         ("./missing", "cannot run './missing'"),
-        ("sh crash.sh", "exited with code 3 before it read its input\nService output\n  no such database"),
+        ("sh crash.sh", "exited with code 3 before it read its input; it never connected"),
+        ("sh crash.sh", "--port for a fixed address\nService output\n  no such database\nWhole output\n"),
     ] {
         let (_, errors) = project.sim(&format!("sweep --input-topic in --output-topic out -- {command}"), 2);
         assert!(errors.contains(expected), "{errors}");
