@@ -81,8 +81,13 @@ pub fn run_here(
     records: bool,
 ) -> Result<RunOutcome, BatchError> {
     let (scenario, mut warnings) = (&mut variant.scenario, Vec::new());
+    let live = |scenario: &Scenario| {
+        let (mut outcome, recording) = live(scenario)?;
+        block_on_real(crate::keep_output(scenario, &mut outcome, &recording.output, folder));
+        Ok::<_, BatchError>((outcome, recording))
+    };
     if needs_baseline(scenario) {
-        let (mut measured, _) = block_on_real(crate::run_live(&without_faults(scenario), job.seed))?;
+        let (mut measured, _) = live(&without_faults(scenario))?;
         if measured.failure.is_some() {
             blame_baseline(&mut measured);
             return Ok(measured);

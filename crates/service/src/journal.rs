@@ -223,7 +223,9 @@ pub struct Journal {
     pub progressed_at: Duration,
     /// Whether a request has had no response for [`crate::oracle::OVERDUE_AFTER`].
     pub had_overdue_request: bool,
-    /// The time for which faults have excused the service from progress: that of its start, and of an outage.
+    /// Whether a process has stopped working after an error that allows it.
+    pub had_to_restart: bool,
+    /// How much longer than usual the service may make no progress: the time of its start, and of an outage.
     pub grace: Duration,
     /// Whether it has fetched its input with `read_uncommitted`.
     pub reads_uncommitted: bool,

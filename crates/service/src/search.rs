@@ -309,7 +309,7 @@ impl Planner<'_> {
             }
         }
         let plan = |(at, node, fault): (Trigger, String, &str)| {
-            let kind = format!("{fault} of the {} {}", node.split(" of ").next().unwrap_or(&node), at.describe());
+            let kind = format!("{}: {fault} {}", node.split(" of ").next().unwrap_or(&node), at.describe());
             self.plan(Stage::Cluster, kind, at, [on(node, at.step(fault, Some(FAILOVER_MS)))])
         };
         all.into_iter().filter(|_| self.base.cluster.brokers >= 3).map(plan).collect()
@@ -460,7 +460,7 @@ mod tests {
             "delay Fetch 1",
             "GROUP_AUTHORIZATION_FAILED for OffsetFetch after a kill",
             "lose the response to OffsetFetch after a kill",
-            "COORDINATOR_NOT_AVAILABLE for OffsetFetch after a kill",
+            "COORDINATOR_LOAD_IN_PROGRESS for OffsetFetch after a kill",
             "15s outage of OffsetFetch after a kill",
             "delay OffsetFetch after a kill",
         ];

@@ -117,7 +117,7 @@ impl State {
             if let Effect::Error(Rejection { code, .. }) = &armed.effect {
                 effect = format!("gets {}", code.name());
                 let is_permanent = !code.is_retriable() && ErrorClaim::of(*code) != ErrorClaim::MemberRemoved;
-                self.may_stop.extend(is_permanent.then_some(process));
+                self.may_stop.extend((is_permanent || !armed.lasts.is_zero()).then_some(process));
             }
             self.journal.hit(at, process, (message.api, message.entry), effect);
             self.journal.grace += armed.lasts;
@@ -202,7 +202,7 @@ impl Shared {
         Ok(description)
     }
 
-    /// Restarts the processes that have had a permanent error, as an operator would once they have stopped working.
+    /// Restarts the processes that have had a permanent error or an outage, as an operator would once they have stopped working.
     /// Returns whether there were any.
     pub(super) fn restart_stopped(&self, state: &mut State) -> bool {
         let mut stopped = std::mem::take(&mut state.may_stop);
@@ -211,6 +211,7 @@ impl Shared {
             state.instances[instance].has_been_stopped = true;
             state.sever(instance);
             state.journal.note(now(), format!("restarts service {instance}, which has stopped after its error"));
+            state.journal.had_to_restart = true;
             state.disturb();
             self.command(HostCommand::Signal { instance, signal: ProcessSignal::Kill });
         }

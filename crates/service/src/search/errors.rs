@@ -40,6 +40,8 @@ pub fn errors_of(api: &Api, has_transactions: bool) -> Option<ApiErrors> {
         api::PRODUCE => (NotEnoughReplicas, TopicAuthorizationFailed),
         api::METADATA => (LeaderNotAvailable, TopicAuthorizationFailed),
         api::INIT_PRODUCER_ID if !has_transactions => (CoordinatorLoadInProgress, ClusterAuthorizationFailed),
+        // The error of a coordinator failover. Clients retry fewer errors here than elsewhere (KAFKA-17267).
+        api::OFFSET_FETCH => (CoordinatorLoadInProgress, GroupAuthorizationFailed),
         _ if has(TRANSACTIONAL_ID) => (CoordinatorNotAvailable, TransactionalIdAuthorizationFailed),
         _ if has(GROUPS) => (CoordinatorNotAvailable, GroupAuthorizationFailed),
         _ if has(PARTITION_LISTS) => (NotLeaderOrFollower, TopicAuthorizationFailed),
