@@ -29,6 +29,9 @@ pub struct ServiceSummary {
     pub inconclusive: Option<String>,
     /// The trace hash of a replay from the recording, if there was one.
     pub replay_hash: Option<String>,
+    /// What each instance has printed, if the run had no faults and has passed. A comparison may still fail it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub output: Vec<String>,
     /// The run directory, if one was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<PathBuf>,

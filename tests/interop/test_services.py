@@ -118,7 +118,7 @@ class Simulator:
 
     def search(self, options, command, exits=(0,)):
         """Returns the JSON document of a search."""
-        stdout, _ = self.run("sweep", "--jobs", 2, "-o", "json", *options, "--", *command, exits=exits)
+        stdout, _ = self.run("sweep", "-o", "json", *options, "--", *command, exits=exits)
         return json.loads(stdout)
 
     def repeat(self, file, exits):
@@ -159,7 +159,7 @@ def test_mistake_is_found_explained_shrunk_and_repeated(sim, case, record_proper
     failure = failures_except_stalls(document)[0]
     number = int(re.match(r"run (\d+)", failure["variant"])[1])
     record_property("found in run", number)
-    assert failure["name"] == case.failure and number <= 30
+    assert failure["name"] == case.failure and number <= 50
     [result] = [result for result in document["results"] if result["variant"] == failure["variant"]]
     assert case.cause in json.dumps(result["service"]["explanation"])
     sim.assert_replays(failure["folder"])
@@ -213,7 +213,7 @@ def test_wait_for_request_timeout_after_power_loss_is_no_stall(sim):
 
 def test_fifty_recorded_runs_replay_without_the_service(sim):
     copy = shutil.copytree(SERVICES, sim.directory / "services")
-    sim.search([*TOPICS, "--keep-runs", "--seeds", 20], [sys.executable, copy / "relay.py"])
+    sim.search([*TOPICS, "--keep-runs"], [sys.executable, copy / "relay.py"])
     shutil.rmtree(copy)
     folders = list((sim.directory / "gregor-runs").iterdir())
     assert len(folders) >= 50
@@ -254,7 +254,19 @@ def test_unusable_service_gets_one_line_and_its_output(sim, options, command, re
 
 def test_search_does_not_pass_when_no_fault_has_fired(sim):
     stdout, _ = sim.run("sweep", *TOPICS, "--for", "100ms", "--", *RELAY, exits=(INCONCLUSIVE,))
-    assert "no fault has fired" in stdout
+    assert "raise --for" in stdout and stdout.splitlines()[-1].startswith("Inconclusive")
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        pytest.param(["--output-topic", "audit"], "write --dead-letter-topic audit", id="empty_output"),
+        pytest.param(["--effects", "echo gr-000003"], "prints gr-000003 before the service has started", id="old_rows"),
+    ],
+)
+def test_search_refuses_what_could_show_no_loss(sim, options, reason):
+    _, stderr = sim.run("sweep", *TOPICS, *options, "--", *RELAY, exits=(UNUSABLE,))
+    assert reason in stderr
 
 
 def survivors(sim):

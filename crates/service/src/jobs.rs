@@ -82,7 +82,7 @@ pub fn run_here(
 ) -> Result<RunOutcome, BatchError> {
     let (scenario, mut warnings) = (&mut variant.scenario, Vec::new());
     let live = |scenario: &Scenario| {
-        let (mut outcome, recording) = live(scenario)?;
+        let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed))?;
         block_on_real(crate::keep_output(scenario, &mut outcome, &recording.output, folder));
         Ok::<_, BatchError>((outcome, recording))
     };
@@ -95,7 +95,7 @@ pub fn run_here(
         expect_outputs_of(scenario, &mut measured);
         warnings.extend(measured.service.and_then(|summary| describe_filtering(scenario, &summary)));
     }
-    let (mut outcome, recording) = block_on_real(crate::run_live(scenario, job.seed))?;
+    let (mut outcome, recording) = live(scenario)?;
     let omitted = outcome.omitted_steps.iter().filter(|step| step.contains(") did not happen"));
     let omitted: SortedSet<_> = omitted.map(|step| step.split(" (").next()).collect();
     // The further steps of a planned run only prepare its first.

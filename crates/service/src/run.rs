@@ -101,6 +101,9 @@ pub fn attach_output(outcome: &mut RunOutcome, output: &[String]) {
 /// in the explanation. The file is beside the run directory `folder`, or else in the temporary directory.
 pub async fn keep_output(scenario: &Scenario, outcome: &mut RunOutcome, output: &[String], folder: Option<&Path>) {
     let is_wanted = is_unusable(outcome) || (outcome.failure.is_some() && scenario.timeline.is_empty());
+    if outcome.failure.is_none() && scenario.timeline.is_empty() {
+        outcome.service.get_or_insert_default().output = output.to_vec();
+    }
     if !is_wanted || output.iter().all(|text| text.trim().is_empty()) {
         return;
     }

@@ -237,10 +237,17 @@ impl Planner<'_> {
         for api in DECISIVE.into_iter().chain(OF_EACH_BATCH) {
             // A Fetch is sent long before its records exist.
             let at = if api == "Fetch" { Trigger::After } else { Trigger::Before };
-            let Some(at) = self.trigger(at, api, round) else { continue };
-            // An outage covers the later requests too.
-            let faults = self.faults_of(api, at).into_iter().filter(|(name, _)| round == 0 || !name.contains("outage"));
-            all.extend(faults.map(|(name, steps)| self.plan(Stage::Requests, name, at, steps)));
+            // Which records a failed write takes with it depends on its place in a batch, so each is a kind of its own.
+            let rounds = if api != "Produce" { round..round + 1 } else { 0..ORDINALS.len() * usize::from(round == 0) };
+            for (round, at) in rounds.filter_map(|round| Some((round, self.trigger(at, api, round)?))) {
+                // An outage covers the later requests too.
+                let faults =
+                    self.faults_of(api, at).into_iter().filter(|(name, _)| round == 0 || !name.contains("outage"));
+                let plans = faults.map(|(name, steps)| self.plan(Stage::Requests, name, at, steps));
+                all.extend(plans.map(|it| {
+                    if api == "Produce" && round > 0 { Plan { kind: Some(it.name.clone()), ..it } } else { it }
+                }));
+            }
         }
         for api in used.filter(|api| round == 0 && !DECISIVE.contains(api) && !OF_EACH_BATCH.contains(api)) {
             let Some(at) = self.restart_for(api) else { continue };

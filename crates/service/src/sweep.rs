@@ -179,6 +179,16 @@ impl Search<'_> {
         Ok(SearchedRun::new(number, (scenario, plan), done, folder, started_at.elapsed()))
     }
 
+    /// Reports a run without faults. If it has failed only by comparison, adds what the service has printed.
+    async fn conclude(&self, mut run: SearchedRun) {
+        let outcome = &mut run.done.outcome;
+        let output = std::mem::take(&mut outcome.service.get_or_insert_default().output);
+        let folder = folder::unused_path(self.options.out, &format!("{}-{}", self.runner.name, run.number), |_| false);
+        crate::attach_output(outcome, &output);
+        crate::keep_output(&run.scenario, outcome, &output, Some(&folder)).await;
+        self.report.borrow_mut().runs.push(run);
+    }
+
     /// Runs the service without faults: once to measure it, and again to see that runs are alike and do not disturb
     /// each other. Returns `None` if that fails.
     async fn measure(&self, mut scenario: Scenario) -> Result<Option<Baseline>, BatchError> {
@@ -187,7 +197,7 @@ impl Search<'_> {
         blame_baseline(&mut first.done.outcome);
         expect_outputs_of(&mut scenario, &mut first.done.outcome);
         let (measured, has_failed, took) = (first.done.outcome.service.clone(), first.done.has_failed(), first.took);
-        self.report.borrow_mut().runs.push(first);
+        self.conclude(first).await;
         let Some(summary) = measured.filter(|_| !has_failed) else { return Ok(None) };
         scenario.timeline.clear();
         self.notify(SearchEvent::Measured(&scenario, &summary, took));
@@ -208,7 +218,7 @@ impl Search<'_> {
             if self.jobs.replace(Some(1)) == Some(1) {
                 let mut control = controls.swap_remove(index);
                 results::blame_difference(&mut control.done.outcome, &scenario);
-                self.report.borrow_mut().runs.push(control);
+                self.conclude(control).await;
                 return Ok(None);
             }
             self.notify(SearchEvent::RunsInterfere);

@@ -1,6 +1,7 @@
 // At least once with kafka-go: fetches a record, writes its output, and commits. It exits after any error.
 //
 // With --read-message it loses records: in a group, ReadMessage commits a record before it returns it.
+// With --default-acks it loses records too: a Writer asks for no acknowledgement unless RequiredAcks is set.
 package main
 
 import (
@@ -15,15 +16,13 @@ import (
 
 func main() {
 	readMessage := flag.Bool("read-message", false, "use ReadMessage instead of FetchMessage and CommitMessages")
+	defaultAcks := flag.Bool("default-acks", false, "leave RequiredAcks unset")
 	flag.Parse()
 	brokers := strings.Split(os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), ",")
 	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: brokers, GroupID: "service", Topic: "in"})
-	writer := &kafka.Writer{
-		Addr:         kafka.TCP(brokers...),
-		Topic:        "out",
-		Balancer:     &kafka.Hash{},
-		RequiredAcks: kafka.RequireAll,
-		BatchSize:    1,
+	writer := &kafka.Writer{Addr: kafka.TCP(brokers...), Topic: "out", Balancer: &kafka.Hash{}, BatchSize: 1}
+	if !*defaultAcks {
+		writer.RequiredAcks = kafka.RequireAll
 	}
 	next := reader.FetchMessage
 	if *readMessage {

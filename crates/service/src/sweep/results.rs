@@ -119,7 +119,10 @@ pub(super) fn blame_difference(outcome: &mut RunOutcome, scenario: &Scenario) {
     match difference.filter(|_| outcome.failure.as_ref().is_none_or(|failure| failure.kind == FailureKind::Service)) {
         Some(what) => {
             outcome.failure = Some(unusable(what));
-            outcome.service.iter_mut().for_each(|summary| summary.explanation.clear());
+            outcome
+                .service
+                .iter_mut()
+                .for_each(|summary| summary.explanation.retain(|it| it.heading.to_lowercase().contains("output")));
         }
         None => blame_baseline(outcome),
     }
