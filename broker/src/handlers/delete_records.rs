@@ -6,7 +6,7 @@ use super::{
     locate::{self, TopicRef},
     view::is_internal,
 };
-use crate::partition::deletion::DelayedDeleteRecords;
+use crate::partition::{deletion::DelayedDeleteRecords, rejection::DeleteRecordsError};
 use collections::SortedSet;
 use futures_util::future::join_all;
 use metadata::image::TopicImage;
@@ -34,7 +34,8 @@ struct PendingDeletion {
 }
 
 /// Advances the log start offset on this broker's leaders, and waits up to the request's timeout until every live
-/// replica has done the same. The leaders' new log start offsets are durable before the response is sent.
+/// replica has done the same. The leaders' new log start offsets are durable before the response is sent: one
+/// that could not be checkpointed gets `KAFKA_STORAGE_ERROR`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -95,12 +96,21 @@ async fn await_all(
     deadline: Instant,
 ) -> Vec<((usize, usize), Offset, ErrorCode)> {
     let directories: SortedSet<usize> = pending.iter().map(|entry| entry.deletion.partition().directory()).collect();
+    let mut checkpoints = Vec::new();
     for directory in directories {
-        services.partitions.checkpoint_log_starts(directory).await;
+        checkpoints.push((directory, services.partitions.checkpoint_log_starts(directory).await));
     }
+    let checkpoints = &checkpoints;
     let await_one = |entry: PendingDeletion| async move {
         let PendingDeletion { position, deletion } = entry;
-        match deletion.wait_for_replicas(deadline).await {
+        let partition = deletion.partition();
+        let checkpoint = checkpoints.iter().find(|(directory, _)| *directory == partition.directory());
+        let stored = checkpoint.and_then(|(_, file)| file.get(partition.topic(), partition.id().partition));
+        let waited = match stored.unwrap_or(Offset::ZERO) >= deletion.before() {
+            true => deletion.wait_for_replicas(deadline).await,
+            false => deletion.low_watermark().and(Err(DeleteRecordsError::Offline)),
+        };
+        match waited {
             Ok(low_watermark) => (position, low_watermark, ErrorCode::None),
             Err(error) => {
                 services.metadata.await_publication().await;

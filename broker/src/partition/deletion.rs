@@ -24,6 +24,11 @@ impl DelayedDeleteRecords {
         &self.partition
     }
 
+    /// Returns the offset below which records are deleted.
+    pub fn before(&self) -> Offset {
+        self.before
+    }
+
     /// Returns the lowest log start offset of the live replicas.
     ///
     /// # Errors
@@ -101,21 +106,23 @@ impl Partition {
         }
     }
 
-    /// Makes the leader epochs and the producer snapshots durable, which must outlive the segments that are about to be
-    /// deleted. A full disk is not a failure, because the deletion must go ahead to free space.
-    pub async fn sync_before_deletion(&self) {
-        let (written, directory) = {
-            let replica = self.replica.lock();
-            if matches!(replica.state.role(), ReplicaRole::Offline) {
-                return;
-            }
-            (replica.log.sync_before_deletion(), self.directory())
+    /// Makes the producer state at the log start offset durable. Returns the base offset of the last segment whose snapshot
+    /// that includes, or `None` if it failed: the log start offset must then not be checkpointed, and no segment deleted.
+    pub async fn sync_before_deletion(&self) -> Option<Offset> {
+        let (synced, (last_roll, ..), directory) = {
+            let log = &self.replica.lock().log;
+            (log.sync_before_deletion(), log.segment_file(log.log_end_offset()), self.directory())
         };
-        if let Err(error) = written.await
-            && !error.is_disk_full()
-            && directory == self.directory()
-        {
-            self.on_failure(&error);
+        let synced = synced.await;
+        let mut replica = self.replica.lock();
+        match synced {
+            _ if directory != self.directory() => None,
+            // Only the leader epochs found no space, if the log is still online.
+            Err(error) if replica.log.is_offline() || !error.is_disk_full() => {
+                self.fail(&mut replica, &error);
+                None
+            }
+            _ => (!replica.log.is_offline()).then_some(last_roll),
         }
     }
 

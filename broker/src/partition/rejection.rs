@@ -66,8 +66,8 @@ pub enum DeleteRecordsError {
     /// The low watermark did not reach the offset before the deadline (`REQUEST_TIMED_OUT`).
     #[error("not every replica deleted the records in time")]
     TimedOut,
-    /// The log is offline (`KAFKA_STORAGE_ERROR`).
-    #[error("the log is offline")]
+    /// The log is offline, or its start offset could not be checkpointed (`KAFKA_STORAGE_ERROR`).
+    #[error("the log is offline, or its disk is full")]
     Offline,
 }
 

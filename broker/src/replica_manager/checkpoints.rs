@@ -6,6 +6,7 @@
 //! A full disk does not fail the log directory when a checkpoint is written, a log is compacted or a log is created. It
 //! does when an append fails.
 
+use super::retention::sync_before_deletion;
 use super::{Checkpoints, LogDirectory, OpenFailure, ReplicaManager};
 use crate::partition::changes::Job;
 use crate::partition::{Partition, STALL_WAIT_MAX};
@@ -219,8 +220,9 @@ impl ReplicaManager {
         self.checkpoint_cleaner_offsets(dir_index).await;
     }
 
-    /// Checkpoints the non-zero log start offsets of a log directory, and returns the file's resulting contents. A
-    /// write error other than a full disk fails the directory.
+    /// Checkpoints the non-zero log start offsets of a log directory, and returns the file's resulting contents. An
+    /// entry rises only once the producer state at that offset is durable, because log recovery discards the log below it.
+    /// A write error other than a full disk fails the directory.
     pub async fn checkpoint_log_starts(&self, dir_index: usize) -> Checkpoint {
         let directory = &self.directories[dir_index];
         let mut current = directory.checkpoints.lock().await;
@@ -228,14 +230,14 @@ impl ReplicaManager {
             return current.log_starts.clone();
         }
         let mut replicas = self.replicas_in(dir_index);
-        let starts = checkpoint_of(&replicas, log_start_entry);
-        // The checkpoint is already the deletion: log recovery removes the segments below it.
-        replicas.retain(|it| {
-            starts.get(it.topic(), it.id().partition) > current.log_starts.get(it.topic(), it.id().partition)
-        });
-        for partitions in replicas.chunks(super::DISK_CONCURRENCY) {
-            let syncs: Vec<_> = partitions.iter().map(|partition| partition.sync_before_deletion()).collect();
-            join_all(syncs).await;
+        let mut starts = checkpoint_of(&replicas, log_start_entry);
+        let entry = |file: &Checkpoint, partition: &Partition| file.get(partition.topic(), partition.id().partition);
+        replicas.retain(|partition| entry(&starts, partition) > entry(&current.log_starts, partition));
+        for (partition, synced) in replicas.iter().zip(sync_before_deletion(&replicas).await) {
+            if synced.is_none() {
+                let stored = entry(&current.log_starts, partition).unwrap_or(Offset::ZERO);
+                starts.set(partition.topic(), partition.id().partition, stored);
+            }
         }
         let Checkpoints { log_starts, unopened, .. } = &mut *current;
         let written = replace(directory, (log_starts, unopened), starts, checkpoint::LOG_START).await;

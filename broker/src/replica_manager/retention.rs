@@ -1,8 +1,8 @@
 //! Log retention: deletes old segments every `log.retention.check.interval.ms`, and immediately when a disk is nearly
 //! full.
 //!
-//! Each [`crate::partition`] has its log decide which segments have expired. The new log start offset is durable before
-//! any file is deleted.
+//! Each [`crate::partition`] has its log decide which segments have expired. The producer state is durable before the new
+//! log start offset, and both before any file is deleted.
 //!
 //! - `crates/storage/src/retention.rs` selects the segments by `retention.ms` and `retention.bytes`.
 //! - `broker/src/expiry.rs` supplies the time, and ignores a wall clock that has just jumped forward.
@@ -15,7 +15,7 @@
 use super::ReplicaManager;
 use crate::partition::Partition;
 use futures_util::future::join_all;
-use protocol::ids::WallMillis;
+use protocol::ids::{Offset, WallMillis};
 use runtime::disk::DiskWork;
 use runtime::{task, time};
 use std::sync::Arc;
@@ -46,14 +46,12 @@ impl ReplicaManager {
             return;
         }
         let stored = self.checkpoint_log_starts(dir_index).await;
-        for partitions in retired.chunks(super::DISK_CONCURRENCY) {
-            let writes: Vec<_> = partitions.iter().map(|partition| partition.sync_before_deletion()).collect();
-            join_all(writes).await;
-        }
+        // A log may have rolled since its start offset was checkpointed.
+        let synced = sync_before_deletion(&retired).await;
         // A replica that moved in the meantime is checkpointed in another log directory.
-        for partition in retired.into_iter().filter(|partition| partition.directory() == dir_index) {
-            let Some(stored) = stored.get(partition.topic(), partition.id().partition) else { continue };
-            let deleted = partition.delete_segments_below(stored);
+        for (partition, synced) in retired.into_iter().zip(synced).filter(|(it, _)| it.directory() == dir_index) {
+            let Some(below) = stored.get(partition.topic(), partition.id().partition).min(synced) else { continue };
+            let deleted = partition.delete_segments_below(below);
             self.remove_segments_later(&partition, deleted);
         }
     }
@@ -93,4 +91,14 @@ impl ReplicaManager {
             }
         });
     }
+}
+
+/// Returns the result of [`Partition::sync_before_deletion`] for each replica.
+pub(super) async fn sync_before_deletion(replicas: &[Arc<Partition>]) -> Vec<Option<Offset>> {
+    let mut synced = Vec::new();
+    for partitions in replicas.chunks(super::DISK_CONCURRENCY) {
+        let syncs: Vec<_> = partitions.iter().map(|partition| partition.sync_before_deletion()).collect();
+        synced.extend(join_all(syncs).await);
+    }
+    synced
 }

@@ -105,7 +105,7 @@ pub(crate) struct SyncPlan {
     /// Whether this is the log's final task, which waits for all others and fails if any of them failed.
     pub is_last: bool,
     /// Whether the log stays online if there is no space for the leader epochs: their old file is intact, and they stay
-    /// pending.
+    /// pending. The task then fails, but only after it has made everything else durable.
     pub tolerates_full_disk: bool,
 }
 
@@ -339,11 +339,12 @@ impl Durability {
         let syncs: Vec<_> = files.iter().map(File::sync).collect();
         let guard = TaskGuard { shared: self.clone(), running };
         let work = async move {
-            let done = guard.shared.execute(syncs, epochs, dir).await;
-            if let Err(error @ LogError::Io { action: "write", .. }) = &done
-                && tolerates_full_disk
-                && error.is_disk_full()
-            {
+            let is_tolerated = |done: &Result<(), LogError>| {
+                tolerates_full_disk
+                    && matches!(done, Err(error @ LogError::Io { action: "write", .. }) if error.is_disk_full())
+            };
+            let done = guard.shared.execute(syncs, epochs, dir, is_tolerated).await;
+            if is_tolerated(&done) {
                 return done;
             }
             if is_last {
@@ -375,11 +376,13 @@ impl Durability {
         syncs: Vec<impl Future<Output = std::io::Result<()>>>,
         epochs: bool,
         dir_version: Option<u64>,
+        is_tolerated: impl Fn(&Result<(), LogError>) -> bool,
     ) -> Result<(), LogError> {
         self.check_online()?;
         // Write the leader epochs first, because recovery does not rebuild them below the recovery point.
-        if epochs {
-            self.write_epochs().await?;
+        let written = if epochs { self.write_epochs().await } else { Ok(()) };
+        if written.is_err() && !is_tolerated(&written) {
+            return written;
         }
         for sync in syncs {
             sync.await.map_err(|error| LogError::io("sync", &self.directory, error))?;
@@ -387,7 +390,7 @@ impl Durability {
         if let Some(dir_version) = dir_version {
             self.sync_dir(dir_version).await?;
         }
-        Ok(())
+        written
     }
 
     async fn write_epochs(&self) -> Result<(), LogError> {

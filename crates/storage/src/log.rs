@@ -368,11 +368,17 @@ impl Log {
         if !self.snapshots.insert(end_offset) {
             return Ok(());
         }
+        self.write_snapshot_of(&self.producers)
+    }
+
+    /// Writes the snapshot file of `producers`, which the next flush makes durable.
+    pub(crate) fn write_snapshot_of(&self, producers: &ProducerState) -> Result<(), LogError> {
+        let end_offset = producers.end_offset();
         let path = format!("{}.snapshot", stem(&self.directory, end_offset));
         let write = || {
             let file = self.disk.open(&path, OpenMode::Create)?;
             file.truncate(0)?;
-            file.append(&self.producers.encode_snapshot())?;
+            file.append(&producers.encode_snapshot())?;
             Ok(file)
         };
         let file = write().map_err(|error| LogError::io("write", &path, error))?;

@@ -439,9 +439,14 @@ impl LogLoader {
         Ok(LoadedLog { log, dir_changed, truncation, truncated_bytes: self.truncated_bytes })
     }
 
-    /// Deletes the segments that lie entirely below the log start offset.
+    /// Deletes the segments that lie entirely below the log start offset. A log may roll at that offset after it was
+    /// checkpointed. If a power loss took the snapshot of that roll, the segment before it stays, to be replayed.
     fn drop_deleted(&mut self, bases: &mut Vec<Offset>, log_start_offset: Offset) -> Result<(), LogError> {
-        let count = bases.windows(2).take_while(|pair| pair[1] <= log_start_offset).count();
+        let mut count = bases.windows(2).take_while(|pair| pair[1] <= log_start_offset).count();
+        while count > 0 && read_snapshot((&self.disk, &self.directory), bases[count], &self.config, self.now)?.is_none()
+        {
+            count -= 1;
+        }
         for base in bases.drain(..count) {
             self.remove_files(base)?;
         }

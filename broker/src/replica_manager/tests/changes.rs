@@ -95,6 +95,22 @@ fn log_start_checkpoint_is_retried_after_full_disk_and_drops_removed_replica() {
 }
 
 #[test]
+fn log_start_is_not_checkpointed_when_producer_state_cannot_be_synced() {
+    run(|| async {
+        let (broker, partition) = leader().await;
+        let stored = async || broker.partitions().checkpoint_log_starts(0).await.get("orders", PartitionIndex(0));
+        (0..3).for_each(|_| append(&partition));
+        partition.delete_records(Some(Offset(1))).unwrap();
+        assert_eq!(stored().await, Some(Offset(1)));
+        partition.delete_records(Some(Offset(3))).unwrap();
+        broker.disk.set_faults(simulated::DiskFaults { no_space: true, ..simulated::DiskFaults::default() });
+        assert!(try_append(&partition).is_err() && partition.is_offline());
+        broker.disk.set_faults(simulated::DiskFaults::default());
+        assert_eq!(stored().await, Some(Offset(1)));
+    });
+}
+
+#[test]
 fn follower_of_idle_partition_leaves_isr_once_it_lags() {
     // The follower falls behind because the leader appends, or because it has lost a record.
     for is_append in [true, false] {

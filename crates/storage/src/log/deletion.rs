@@ -1,9 +1,11 @@
 //! Segment deletion for retention and DeleteRecords, and deletion of a whole log.
 //!
 //! Deletion takes three steps, so that a crash at any point leaves a log that can be opened and whose start offset has
-//! not moved back. The log start offset advances; the caller checkpoints it (`log-start-offset-checkpoint`) and syncs
-//! the leader epochs and the producer snapshots; and the segments below it are renamed to `.deleted`. Their files are
-//! removed later, when responses no longer read from them.
+//! not moved back. The log start offset advances; the caller checkpoints it (`log-start-offset-checkpoint`); and the
+//! segments below it are renamed to `.deleted`. Their files are removed later, when responses no longer read from them.
+//!
+//! A producer's state must outlive its batches. The second and the third step therefore each follow a successful
+//! [`Log::sync_before_deletion`], and log recovery deletes no segment that a readable snapshot does not replace.
 
 use super::Log;
 use crate::{
@@ -44,8 +46,8 @@ impl DeletedFiles {
 impl Log {
     /// Advances the log start offset past the oldest segments that breach `retention.ms` or `retention.bytes` and end
     /// at or below `high_watermark`. Rolls the active segment if it is among them. Returns whether any segments are now
-    /// below the log start offset, for any reason. If so, checkpoint that offset, await [`Self::sync_before_deletion`] and
-    /// then call [`Self::delete_segments_below`].
+    /// below the log start offset, for any reason. If so, checkpoint that offset and call
+    /// [`Self::delete_segments_below`], each after [`Self::sync_before_deletion`].
     ///
     /// # Errors
     /// On an I/O error, which takes the log offline.
@@ -68,13 +70,18 @@ impl Log {
         Ok(self.segments_below(self.log_start_offset) > 0)
     }
 
-    /// Returns a task that makes the leader epoch checkpoint and the producer snapshots durable. Await it before deleting
-    /// segments. Without `log-start-offset-checkpoint`, only the first leader epoch tells recovery that they were not
-    /// lost. And only a snapshot then has the state of their producers, which no flush of an idle log would cover.
+    /// Returns a task that makes the producer state at the log start offset durable: the snapshots, and the batches below
+    /// that offset. It also writes the leader epoch checkpoint: without `log-start-offset-checkpoint`, only the first
+    /// leader epoch tells recovery that the deleted segments were not lost.
     ///
-    /// If the disk is full the task fails, but the log stays online, so that the deletion can free space.
+    /// If the disk has no space for the leader epochs the task fails, but the log stays online and the producer state is
+    /// durable, so that the deletion can free space.
     pub fn sync_before_deletion(&self) -> SyncTask {
-        let plan = SyncPlan { epochs: true, aux_files: true, dir: true, ..SyncPlan::default() };
+        let (from, to) = (self.recovery_point(), self.log_start_offset);
+        let unflushed =
+            self.segments.iter().filter(|segment| segment.base_offset.max(from) < segment.end_offset.min(to));
+        let files = unflushed.map(|segment| segment.file.clone()).collect();
+        let plan = SyncPlan { files, epochs: true, aux_files: true, dir: true, ..SyncPlan::default() };
         self.durability.task(SyncPlan { tolerates_full_disk: true, ..plan })
     }
 

@@ -292,7 +292,7 @@ impl Log {
             self.producers = ProducerState::new(end);
             return Ok(removed);
         }
-        self.producers = recovery::load_producers(self, now)?;
+        self.producers = recovery::load_producers(self, now, |_| Ok(()))?;
         Ok(removed)
     }
 }

@@ -47,12 +47,22 @@ pub(super) fn latest_snapshot(
     Ok(snapshot.filter(|state| state.end_offset() >= first || state.open_transactions().next().is_none()))
 }
 
-/// Rebuilds the producer state at the log end offset from the latest snapshot and the batches after it.
-pub(crate) fn load_producers(log: &Log, now: WallMillis) -> Result<ProducerState, LogError> {
+/// Rebuilds the producer state at the log end offset from the latest snapshot and the batches after it. Reports the state
+/// at each roll after that snapshot.
+pub(crate) fn load_producers(
+    log: &Log,
+    now: WallMillis,
+    mut on_roll: impl FnMut(&ProducerState) -> Result<(), LogError>,
+) -> Result<ProducerState, LogError> {
     let snapshot = latest_snapshot(log, Offset::ZERO..=log.log_end_offset(), now)?;
     // An open transaction may have begun below the log start offset.
     let mut producers = snapshot.unwrap_or_else(|| ProducerState::new(log.segments[0].base_offset));
+    let from = producers.end_offset().max(log.segments[0].base_offset);
     for segment in &log.segments {
+        if segment.base_offset > from {
+            producers.advance_to(segment.base_offset);
+            on_roll(&producers)?;
+        }
         replay(segment, &mut producers, |_| {})?;
     }
     producers.advance_to(log.log_end_offset());
@@ -117,10 +127,23 @@ impl Log {
 
     /// Loads the producer state of a newly opened log and deletes obsolete snapshots: those above the log end offset,
     /// and those that are neither at a segment's base offset nor the latest. Returns whether any file was deleted.
+    ///
+    /// Writes the lost snapshots of the last rolls again, because the segments before them will be deleted. A node must
+    /// start on a full disk, so that is no error.
     pub(super) fn restore_producers(&mut self, now: WallMillis) -> Result<bool, LogError> {
         let end = self.log_end_offset();
         let mut removed = self.remove_snapshots(|offset| offset > end)?;
-        self.producers = load_producers(self, now)?;
+        let mut rewritten = Vec::new();
+        self.producers = load_producers(self, now, |producers| {
+            match self.write_snapshot_of(producers) {
+                Err(error) if error.is_disk_full() => {
+                    tracing::warn!(%error, "failed to write a lost producer snapshot")
+                }
+                written => written.map(|()| rewritten.push(producers.end_offset()))?,
+            }
+            Ok(())
+        })?;
+        self.snapshots.extend(rewritten);
         let latest = self.snapshots.last().copied();
         let bases: SortedSet<Offset> = self.segments.iter().map(|segment| segment.base_offset).collect();
         removed |= self.remove_snapshots(|offset| !bases.contains(&offset) && Some(offset) != latest)?;

@@ -661,6 +661,35 @@ fn producer_state_survives_power_loss_after_retention_has_deleted_all_segments()
 }
 
 #[test]
+fn producer_state_survives_power_loss_at_each_step_of_a_deletion() {
+    // The log rolls at its start offset before the sync, after it, or never.
+    for (seed, rolls_before, rolls_after) in (0..48).map(|seed| (seed, seed % 3 == 0, seed % 3 == 1)) {
+        simulated(seed, move |disk, device| async move {
+            let mut log = create(&disk, tiny_config()).await;
+            leader_append(&mut log, producer_batch((1, 0, 0), 1, 0), 0).expect("disk is healthy");
+            log.set_log_start_offset(Offset(1)).expect("disk is healthy");
+            assert!(!rolls_before || log.roll(NOW).expect("disk is healthy"));
+            let no_space = seed % 2 == 0;
+            device.set_faults(simulation::disk::DiskFaults { no_space, ..Default::default() });
+            assert_eq!((log.sync_before_deletion().await.is_err(), log.is_offline()), (no_space, false));
+            device.set_faults(Default::default());
+            assert!(!rolls_after || log.roll(NOW).expect("disk is healthy"));
+            let directory = log.directory().to_owned();
+            for step in ["checkpoint", "deletion of the segments"] {
+                disk.sync_directory(&directory).await.expect("disk is healthy");
+                drop(log);
+                device.power_loss();
+                let opened = Log::open_from(&disk, &directory, tiny_config(), (CHECK_ALL, Offset(1)), NOW).await;
+                log = opened.expect("log should open");
+                assert!(log.producers().get(ProducerId(1)).is_some(), "seed {seed}, after the {step}");
+                log.sync_before_deletion().await.expect("disk is healthy");
+                log.delete_segments_below(Offset(1)).expect("disk is healthy").remove(&disk).expect("disk is healthy");
+            }
+        });
+    }
+}
+
+#[test]
 fn accepted_gap_stays_accepted_after_restart() {
     // Corruption inside a segment, and in its last batch.
     for position in [80, 6 * 99 + 80] {
