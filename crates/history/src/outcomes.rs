@@ -33,7 +33,7 @@ pub enum RecordRemoval {
 }
 
 macro_rules! outcomes {
-    ($($(#[$doc:meta])* $name:ident $field:ident,)*) => {
+    ($($(#[$doc:meta])* $key:ident: $name:ident $field:ident $is_time:tt,)*) => {
         /// The outcomes of one run. A value is `None` if the run lacks the clients to measure it, or ended too early.
         /// `docs/scenarios.md` defines them.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,10 +52,14 @@ macro_rules! outcomes {
             /// All variants, in the order in which tables show them.
             pub const ALL: [Self; [$(Self::$name),*].len()] = [$(Self::$name),*];
 
-            fn field_name(self) -> &'static str {
-                match self {
-                    $(Self::$name => stringify!($field),)*
-                }
+            /// Returns the key in a scenario's `[expect]` table.
+            pub fn key(self) -> &'static str {
+                [$(stringify!($key)),*][self as usize]
+            }
+
+            /// Returns whether the value is a time in milliseconds, and not a count.
+            pub fn is_time(self) -> bool {
+                [$($is_time),*][self as usize]
             }
         }
 
@@ -69,60 +73,69 @@ macro_rules! outcomes {
     };
 }
 
-outcomes! {
-    /// Records whose send succeeded. With `acks=0`, that means that they were written to a socket.
-    Acknowledged acknowledged,
-    /// The records whose fate is [`Fate::Lost`].
-    Lost lost,
-    /// Extra copies of records in the log, and extra visible outputs of a pipeline for one input.
-    Duplicated duplicated,
-    /// Records whose first copy is behind a later record of the same producer and partition.
-    Reordered reordered,
-    /// The records whose fate is [`Fate::Skipped`], summed over all readers.
-    Skipped skipped,
-    /// The records whose fate is [`Fate::Expired`], summed over all readers.
-    Expired expired,
-    /// The records whose fate is [`Fate::Unread`], summed over all readers, and any others that are [`Fate::Blocked`].
-    Unread unread,
-    /// The transactions whose fate is [`Fate::Torn`].
-    Torn torn,
-    /// Records and offsets that a `read_committed` consumer received although their producer had not committed them.
-    AbortedReads aborted_reads,
-    /// The times that a group processed the same record at the same offset again.
-    Reprocessed reprocessed,
-    /// Sends that ended in an error, whether or not the record was written.
-    Failed failed,
-    /// The longest time in which a producer had a record for a partition and got no acknowledgement from it.
-    WriteOutage write_outage_ms,
-    /// The longest time in which a partition had an acknowledged record for a reader, which got no new record from it.
-    /// Records that were lost do not count.
-    ReadOutage read_outage_ms,
-    /// The 99th percentile of the time from a send to its acknowledgement, or to the commit of its transaction.
-    WriteLatency write_latency_ms,
-    /// The 99th percentile of the time from a send until a reader has first processed the record. One that is
-    /// [`Fate::Unread`] counts until the end of the run.
-    EndToEndLatency end_to_end_latency_ms,
-    /// The most acknowledged records that one reader had yet to process at any time, over all its partitions.
-    Lag lag,
-    /// The rebalances that the groups completed between the first send and the end of their work.
-    Rebalances rebalances,
-    /// Partitions that have no leader, or accept no `acks=all` writes, after all faults have ended.
-    Offline offline,
-    /// The times that a partition of the scenario's topics got another leader.
-    LeaderChanges leader_changes,
+/// Calls a macro with all outcomes. Each has its description in the reference of `[expect]`, its key there, its
+/// [`OutcomeName`], its field in [`Outcomes`], and whether it is a time.
+#[macro_export]
+macro_rules! with_outcomes {
+    ($define:ident) => {
+        $define! {
+            /// Records whose send succeeded. The default is at least 1 if there is a producer.
+            acknowledged: Acknowledged acknowledged false,
+            /// Acknowledged records that are missing at the end, though no retention, compaction or deletion removed
+            /// them. The records of a transaction count once it has committed, also if the brokers have aborted them.
+            /// The default is 0.
+            lost: Lost lost false,
+            /// Extra copies of records in the log, and extra committed outputs of a pipeline for one input. The default
+            /// is 0.
+            duplicated: Duplicated duplicated false,
+            /// Records behind a later one of the same producer and partition. The default is 0.
+            reordered: Reordered reordered false,
+            /// Records that a group or a consumer passed without processing them, while they were in the log. The
+            /// default is 0.
+            skipped: Skipped skipped false,
+            /// Records that were deleted before a group or a consumer got them. The default is 0.
+            expired: Expired expired false,
+            /// Records that a group or a consumer never reached, though it had time to catch up, or that are behind a
+            /// transaction that never ends. The default is 0.
+            unread: Unread unread false,
+            /// Transactions of which only a part is visible. The default is 0.
+            torn: Torn torn false,
+            /// Records and offsets that a `read_committed` consumer received although their producer had not committed
+            /// them. The default is 0.
+            aborted_reads: AbortedReads aborted_reads false,
+            /// Records that a group processed again. The default is any.
+            reprocessed: Reprocessed reprocessed false,
+            /// Sends that ended in an error. The default is any.
+            failed: Failed failed false,
+            /// The longest time in which a producer had a record for a partition and got no acknowledgement from it. A
+            /// single value is the maximum. The default is any.
+            write_outage: WriteOutage write_outage_ms true,
+            /// The longest time in which a partition had an acknowledged record for a consumer or a group, which got no
+            /// new record from it. A single value is the maximum. The default is any.
+            read_outage: ReadOutage read_outage_ms true,
+            /// The 99th percentile of the time from a send to its acknowledgement, or to the commit of its transaction.
+            /// A single value is the maximum. The default is any.
+            write_latency: WriteLatency write_latency_ms true,
+            /// The 99th percentile of the time from a send until a consumer or a group has processed the record. A
+            /// single value is the maximum. The default is any.
+            end_to_end_latency: EndToEndLatency end_to_end_latency_ms true,
+            /// The most acknowledged records that a consumer or a group had yet to process at any time. The default is
+            /// any.
+            lag: Lag lag false,
+            /// The rebalances that the groups completed after they had formed. The default is any.
+            rebalances: Rebalances rebalances false,
+            /// Partitions that have no leader, or accept no `acks=all` writes, after all faults have ended. The default
+            /// is 0.
+            offline: Offline offline false,
+            /// Times that a partition of the scenario's topics got another leader. The default is any.
+            leader_changes: LeaderChanges leader_changes false,
+        }
+    };
 }
 
+with_outcomes!(outcomes);
+
 impl OutcomeName {
-    /// Returns the key in a scenario's `[expect]` table.
-    pub fn key(self) -> &'static str {
-        self.field_name().trim_end_matches("_ms")
-    }
-
-    /// Returns whether the value is a time in milliseconds, and not a count.
-    pub fn is_time(self) -> bool {
-        self.field_name().ends_with("_ms")
-    }
-
     /// Returns whether the value is a percentile of latencies.
     pub fn is_latency(self) -> bool {
         matches!(self, Self::WriteLatency | Self::EndToEndLatency)

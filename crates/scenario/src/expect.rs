@@ -122,7 +122,7 @@ impl<const IS_TIME: bool> JsonSchema for Expectation<IS_TIME> {
 }
 
 macro_rules! expect_table {
-    ($($(#[doc = $doc:literal])* $key:ident: $name:ident $is_time:tt,)*) => {
+    ($($(#[doc = $doc:literal])* $key:ident: $name:ident $field:ident $is_time:tt,)*) => {
         /// The outcomes with which a run passes. Each is a value, `{ min = .., max = .. }` or `"any"`.
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
         #[serde(deny_unknown_fields, default)]
@@ -157,54 +157,7 @@ macro_rules! expect_table {
     };
 }
 
-// The key, the outcome, and whether it is a time.
-expect_table! {
-    /// Records whose send succeeded. The default is at least 1 if there is a producer.
-    acknowledged: Acknowledged false,
-    /// Acknowledged records that are missing at the end, though no retention, compaction or deletion removed them. The
-    /// records of a transaction count once it has committed, also if the brokers have aborted them. The default is 0.
-    lost: Lost false,
-    /// Extra copies of records in the log, and extra committed outputs of a pipeline for one input. The default is 0.
-    duplicated: Duplicated false,
-    /// Records behind a later one of the same producer and partition. The default is 0.
-    reordered: Reordered false,
-    /// Records that a group or a consumer passed without processing them, while they were in the log. The default is 0.
-    skipped: Skipped false,
-    /// Records that were deleted before a group or a consumer got them. The default is 0.
-    expired: Expired false,
-    /// Records that a group or a consumer never reached, though it had time to catch up, or that are behind a
-    /// transaction that never ends. The default is 0.
-    unread: Unread false,
-    /// Transactions of which only a part is visible. The default is 0.
-    torn: Torn false,
-    /// Records and offsets that a `read_committed` consumer received although their producer had not committed them.
-    /// The default is 0.
-    aborted_reads: AbortedReads false,
-    /// Records that a group processed again. The default is any.
-    reprocessed: Reprocessed false,
-    /// Sends that ended in an error. The default is any.
-    failed: Failed false,
-    /// The longest time in which a producer had a record for a partition and got no acknowledgement from it. A single
-    /// value is the maximum. The default is any.
-    write_outage: WriteOutage true,
-    /// The longest time in which a partition had an acknowledged record for a consumer or a group, which got no new
-    /// record from it. A single value is the maximum. The default is any.
-    read_outage: ReadOutage true,
-    /// The 99th percentile of the time from a send to its acknowledgement, or to the commit of its transaction. A single
-    /// value is the maximum. The default is any.
-    write_latency: WriteLatency true,
-    /// The 99th percentile of the time from a send until a consumer or a group has processed the record. A single value
-    /// is the maximum. The default is any.
-    end_to_end_latency: EndToEndLatency true,
-    /// The most acknowledged records that a consumer or a group had yet to process at any time. The default is any.
-    lag: Lag false,
-    /// The rebalances that the groups completed after they had formed. The default is any.
-    rebalances: Rebalances false,
-    /// Partitions that have no leader, or accept no `acks=all` writes, after all faults have ended. The default is 0.
-    offline: Offline false,
-    /// Times that a partition of the scenario's topics got another leader. The default is any.
-    leader_changes: LeaderChanges false,
-}
+history::with_outcomes!(expect_table);
 
 /// An outcome that differs from its expectation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

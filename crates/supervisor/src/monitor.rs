@@ -28,6 +28,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timestamp for which ListOffsets returns the high watermark.
 const LATEST: i64 = -1;
 
+/// Selects partitions by their name and their state.
+type PartitionFilter<'a> = &'a (dyn Fn(&PartitionName, &PartitionView) -> bool + Sync);
+
 /// The latest known state of a partition.
 #[derive(Clone, Debug)]
 struct PartitionState {
@@ -105,6 +108,18 @@ impl ObservedCluster {
         self.reports.get(&id).filter(|(asked_at, _)| *asked_at >= since).map(|(_, brokers)| brokers.as_slice())
     }
 
+    /// Describes one of the `brokers` that has not listed them all since that time, or else a selected partition without
+    /// a leader or with a short ISR.
+    pub fn unhealthy(&self, brokers: &[i32], since: time::Instant, is_selected: PartitionFilter<'_>) -> Option<String> {
+        let lists_all = |known: &[i32]| brokers.iter().all(|id| known.contains(id));
+        if let Some(id) = brokers.iter().find(|id| !self.brokers_known_to(**id, since).is_some_and(lists_all)) {
+            return Some(format!("broker {id} does not respond, or does not list all brokers"));
+        }
+        let is_short = |view: &PartitionView| view.leader.is_none() || view.isr.len() < view.replicas.len();
+        let short = self.partitions().find(|(tp, view)| is_selected(tp, view) && is_short(view));
+        short.map(|(tp, _)| format!("{tp} is offline or under-replicated"))
+    }
+
     /// Returns the value that a condition tests. A high watermark is polled from the first call on.
     pub fn measure(&mut self, measure: &Measure) -> Option<i64> {
         match measure {
@@ -151,6 +166,32 @@ impl ClusterMonitor {
     /// Locks the state.
     pub fn observed(&self) -> LockGuard<'_, ObservedCluster> {
         self.0.lock()
+    }
+
+    /// Waits until nothing is [`ObservedCluster::unhealthy`] about these nodes and the selected partitions.
+    ///
+    /// # Errors
+    /// One of the nodes has exited, or the `limit` has passed.
+    pub async fn wait_until_healthy(
+        &self,
+        (cluster, nodes): (&LocalCluster, &[i32]),
+        limit: Duration,
+        is_selected: PartitionFilter<'_>,
+    ) -> Result<(), String> {
+        let brokers: Vec<i32> = cluster.brokers().map(|node| node.id).filter(|id| nodes.contains(id)).collect();
+        let since = time::now();
+        loop {
+            if let Some(&id) = nodes.iter().find(|id| cluster.pid(**id).is_none())
+                && cluster.has_exited(id).await
+            {
+                return Err(format!("node {id} exited: see {}", cluster.log_file(id).display()));
+            }
+            let Some(reason) = self.observed().unhealthy(&brokers, since, is_selected) else { return Ok(()) };
+            if since.elapsed() > limit {
+                return Err(format!("after {} s, {reason}", limit.as_secs()));
+            }
+            time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Polls a broker over one connection.

@@ -7,8 +7,10 @@ use super::*;
 use crate::{ledger::Ledger, recording::liveness::ClientLiveness};
 use client::{IsolationLevel, PartitionName};
 use collections::SortedSet;
-use history::stats::HistoryStats;
-use metadata::{image::PartitionImage, record::ConfigResource};
+use metadata::{
+    image::{PartitionImage, TopicImage},
+    record::ConfigResource,
+};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use runtime::observe::emit;
 use scenario::{AdminOperation, TopicSpec, Workload, WorkloadKind};
@@ -32,7 +34,8 @@ const DRAIN_STALL_TIMEOUT_NS: u64 = 15_000_000_000;
 /// serves.
 const NODE_STOP_TIMEOUT_NS: u64 = 90_000_000_000;
 
-/// Why the liveness checks ended early: the reason for a liveness failure, or `None` for an invariant violation.
+/// Why the liveness checks ended early: the reason for a liveness failure, or `None` if the run has failed
+/// otherwise, as by an invariant violation, or cannot be judged.
 type AbortReason = Option<String>;
 
 /// A partition that does not serve clients after all faults have ended.
@@ -43,14 +46,50 @@ pub(super) struct OfflinePartition {
     pub reason: String,
 }
 
+/// Returns the partitions of a topic, each with its name and its state.
+fn partitions_of(topic: &TopicImage) -> impl Iterator<Item = (TopicPartition, PartitionName, &PartitionImage)> {
+    topic.partitions().map(|(partition, state)| {
+        (TopicPartition { topic_id: topic.id, partition }, PartitionName::new(&topic.name, partition), state)
+    })
+}
+
 impl Runner {
-    pub(super) async fn end(&mut self, mut running: RunningClients) -> RunEnd {
-        match self.check_liveness(&mut running).await {
-            Err(None) => return RunEnd::default(),
-            Err(unsettled) => return RunEnd { unsettled, drained: false },
-            Ok(()) => {}
+    pub(super) async fn end(&mut self, running: RunningClients) -> RunEnd {
+        match self.check_end(running).await {
+            Err(None) => RunEnd::default(),
+            ended => {
+                RunEnd { unsettled: ended.err().flatten(), drained: self.offline.as_ref().is_some_and(Vec::is_empty) }
+            }
         }
-        self.drain_all(running).await
+    }
+
+    async fn check_end(&mut self, mut running: RunningClients) -> Result<(), AbortReason> {
+        self.check_liveness(&mut running).await?;
+        // The consumers stop last, when no open transaction holds them back any more.
+        let (limit, why) = (CLIENT_STOP_TIMEOUT_NS + self.allowance_ns(), "the clients did not stop in time");
+        let pipelines_ns = if self.scenario.has_transactions() { PIPELINE_STOP_TIMEOUT_NS } else { 0 };
+        self.within(limit + pipelines_ns, why, running.stop_writers()).await?;
+        self.await_transactions().await?;
+        self.program_error = self.within(limit, why, running.stop()).await?.err();
+        self.offline = Some(self.drain_all().await?);
+        if self.scenario.stress { self.stop_all_nodes().await } else { Ok(()) }
+    }
+
+    /// Awaits a future, unless an invariant is violated first.
+    async fn unless_violated<T>(&self, awaited: impl Future<Output = T>) -> Result<T, AbortReason> {
+        let violated = self.cluster.violated();
+        runtime::select! {
+            () = violated.notified() => Err(None),
+            output = awaited => Ok(output),
+        }
+    }
+
+    /// Like [`Self::unless_violated`], but fails with `why` after `limit` nanoseconds.
+    async fn within<T>(&self, limit: u64, why: &str, awaited: impl Future<Output = T>) -> Result<T, AbortReason> {
+        runtime::select! {
+            output = self.unless_violated(awaited) => output,
+            () = sleep_until_ns(now_ns() + limit) => Err(Some(why.into())),
+        }
     }
 
     async fn check_liveness(&mut self, running: &mut RunningClients) -> Result<(), AbortReason> {
@@ -62,21 +101,11 @@ impl Runner {
         let has_operator =
             self.scenario.stress && self.scenario.budget() == Budget::Beyond && has_lost_data(&self.cluster.ledger());
         self.recovery_time = self.await_recovery(if has_operator { OPERATOR_DELAY_NS } else { 0 }).await?;
-        let violated = self.cluster.violated();
-        runtime::select! {
-            () = violated.notified() => return Err(None),
-            () = running.operators_stopped() => {}
-            () = sleep_until_ns(now_ns() + PROGRESS_TIMEOUT_NS) => {
-                return Err(Some("an admin operation did not complete".into()));
-            }
-        }
+        self.within(PROGRESS_TIMEOUT_NS, "an admin operation did not complete", running.operators_stopped()).await?;
         if self.scenario.budget() == Budget::Edge && self.scenario.changes_replicas() {
             // Nodes are removed only now, because an in-flight request, such as a reassignment, may need them.
-            let arrived = sleep_until_ns(now_ns() + MAX_REQUEST_DELAY_NS);
-            runtime::select! {
-                () = violated.notified() => return Err(None),
-                () = arrived => self.cluster.lose_nodes(),
-            }
+            self.unless_violated(sleep_until_ns(now_ns() + MAX_REQUEST_DELAY_NS)).await?;
+            self.cluster.lose_nodes();
         }
         self.await_recovery(0).await?;
         self.await_progress(running, "").await?;
@@ -136,11 +165,7 @@ impl Runner {
                 .await?;
         }
         let serving = workloads::probe_brokers(&mut self.cluster);
-        let violated = self.cluster.violated();
-        runtime::select! {
-            () = violated.notified() => Err(None),
-            responded = serving => responded.map_err(|why| Some(format!("{why}{suffix}"))),
-        }
+        self.unless_violated(serving).await?.map_err(|why| Some(format!("{why}{suffix}")))
     }
 
     /// Sleeps for one tick. Fails if an invariant is violated or the deadline has passed.
@@ -149,11 +174,7 @@ impl Runner {
         if now_ns() >= deadline {
             return Err(Some(why()));
         }
-        let violated = self.cluster.violated();
-        runtime::select! {
-            () = violated.notified() => Err(None),
-            () = sleep_until_ns(now_ns() + TICK_NS) => Ok(()),
-        }
+        self.unless_violated(sleep_until_ns(now_ns() + TICK_NS)).await
     }
 
     /// Returns the end offset of each partition's committed log.
@@ -180,11 +201,7 @@ impl Runner {
         let (ledger, survivors): (_, &ClientLiveness) = (&shared.checker.ledger, &shared.liveness);
         let partitions = |topic: &str| {
             let topic = ledger.image.topic_by_name(topic).into_iter();
-            let all = topic.flat_map(|topic| topic.partitions().map(move |(partition, _)| (topic, partition)));
-            all.map(|(topic, partition)| {
-                (TopicPartition { topic_id: topic.id, partition }, format!("{}-{partition}", topic.name))
-            })
-            .collect::<Vec<_>>()
+            topic.flat_map(partitions_of).map(|(tp, name, _)| (tp, name)).collect::<Vec<_>>()
         };
         let offline = self.offline_partitions();
         let is_checked = |topic: &str| offline.iter().all(|partition| *partition.name.topic != *topic);
@@ -270,32 +287,8 @@ impl Runner {
             && self.offline_partitions().is_empty()
     }
 
-    /// Waits for clients that were asked to stop, for at most `extra_ns` longer than a producer may take.
-    async fn await_clients<T>(&self, stopped: impl Future<Output = T>, extra_ns: u64) -> Result<T, AbortReason> {
-        let violated = self.cluster.violated();
-        runtime::select! {
-            () = violated.notified() => Err(None),
-            stopped = stopped => Ok(stopped),
-            () = sleep_until_ns(now_ns() + CLIENT_STOP_TIMEOUT_NS + extra_ns + self.allowance_ns()) => {
-                Err(Some("the clients did not stop in time".into()))
-            }
-        }
-    }
-
-    /// Stops the consumers last, when no open transaction holds them back any more.
-    async fn stop_clients(&mut self, mut running: RunningClients) -> Result<(), AbortReason> {
-        let pipelines_ns = if self.scenario.has_transactions() { PIPELINE_STOP_TIMEOUT_NS } else { 0 };
-        self.await_clients(running.stop_writers(), pipelines_ns).await?;
-        self.await_transactions().await?;
-        self.program_error = self.await_clients(running.stop(), 0).await?.err();
-        Ok(())
-    }
-
-    async fn drain_all(&mut self, running: RunningClients) -> RunEnd {
-        if let Err(unsettled) = self.stop_clients(running).await {
-            return RunEnd { unsettled, drained: false };
-        }
-        let violated = self.cluster.violated();
+    /// Reads all records, and returns the partitions that it has left out because they are offline.
+    async fn drain_all(&mut self) -> Result<Vec<OfflinePartition>, AbortReason> {
         let offline = self.offline_partitions();
         let names: Vec<PartitionName> = offline.iter().map(|partition| partition.name.clone()).collect();
         let have_ended = self.expects_transactions_to_end();
@@ -303,30 +296,19 @@ impl Runner {
         let (mut read, mut since) = (0, now_ns());
         loop {
             runtime::select! {
-                () = violated.notified() => return RunEnd::default(),
-                ended = &mut reading => return match ended {
-                    Ok(Ok(())) => {
-                        let drained = offline.is_empty();
-                        self.offline = Some(offline);
-                        if self.scenario.stress { self.stop_all_nodes(drained).await } else { RunEnd { unsettled: None, drained } }
-                    }
-                    Ok(Err(why)) => RunEnd { unsettled: Some(why), drained: false },
-                    // The drain task panicked, which fails the run.
-                    Err(_) => RunEnd::default(),
-                },
+                // If the drain's task has panicked, that fails the run.
+                ended = self.unless_violated(&mut reading) => {
+                    return ended?.map_err(|_| None)?.map(|()| offline).map_err(Some);
+                }
                 () = sleep_until_ns(now_ns() + TICK_NS) => {}
             }
             self.cluster.reap_exited();
-            // The records of the drain's `read_committed` consumer count as polled.
-            let HistoryStats { drained, polled, .. } = self.cluster.shared().borrow().history;
-            let drained = drained + polled;
-            if drained > read {
-                (read, since) = (drained, now_ns());
+            let polled = self.cluster.shared().borrow().meter.records_polled();
+            if polled > read {
+                (read, since) = (polled, now_ns());
             } else if now_ns() >= since + DRAIN_STALL_TIMEOUT_NS + self.allowance_ns() {
                 // The stall is a failure only if the set of offline partitions is the same as when the drain started.
-                let is_unchanged = self.offline_partitions() == offline;
-                let unsettled = is_unchanged.then(|| "the final drain makes no progress".to_owned());
-                return RunEnd { unsettled, drained: false };
+                return Err((self.offline_partitions() == offline).then(|| "the final drain makes no progress".into()));
             }
         }
     }
@@ -349,7 +331,7 @@ impl Runner {
     }
 
     /// Shuts down the nodes one at a time. This is the last check of the run.
-    async fn stop_all_nodes(&mut self, drained: bool) -> RunEnd {
+    async fn stop_all_nodes(&mut self) -> Result<(), AbortReason> {
         emit(|| ClusterEvent::Operation { what: "stop every node in turn".into() });
         self.cluster.shared().borrow_mut().timeline.end();
         for id in self.cluster.nodes() {
@@ -357,43 +339,30 @@ impl Runner {
             self.cluster.reap_exited();
             self.cluster.stop(id);
             while self.cluster.is_stopping(id) {
-                match self
-                    .tick_or_fail(began_at + NODE_STOP_TIMEOUT_NS, || format!("node {id} did not stop in time"))
-                    .await
-                {
-                    Ok(()) => {}
-                    Err(None) => return RunEnd::default(),
-                    Err(unsettled) => return RunEnd { unsettled, drained },
-                }
+                self.tick_or_fail(began_at + NODE_STOP_TIMEOUT_NS, || format!("node {id} did not stop in time"))
+                    .await?;
             }
             // The node is already down, so this call only reports the stop to the ledger.
             self.cluster.crash(id, false);
         }
-        RunEnd { unsettled: None, drained }
+        Ok(())
     }
 
     /// Requests an unclean election for each leaderless partition without a live ISR member, as an operator would, and
     /// accepts the data loss. A repetition covers only the partitions that wait for a missing log directory, whose
     /// brokers may have returned too late for the first request.
     fn elect_unclean_leaders(&mut self, is_repeated: bool) {
-        let operations: Vec<AdminOperation> = {
-            let ledger = self.cluster.ledger();
-            let partitions =
-                ledger.image.topics().flat_map(|topic| topic.partitions().map(move |entry| (topic, entry)));
-            // If an ISR member is running, the controller must elect it without help.
-            let may_lead = |id: &BrokerId| ledger.is_current(*id) && ledger.image.is_active(*id);
-            let leaderless =
-                partitions.filter(|(_, (_, state))| state.leader.is_none() && !state.isr.iter().any(may_lead));
-            let lacks_directory =
-                |state: &PartitionImage| state.replicas.iter().any(|id| !ledger.image.is_online(state, *id));
-            let name = |topic: &str, partition| PartitionName::new(topic, partition);
-            leaderless
-                .filter(|(_, (_, state))| !is_repeated || lacks_directory(state))
-                .map(|(topic, (partition, _))| AdminOperation::ElectUncleanly(name(&topic.name, partition)))
-                .collect()
-        };
-        for operation in operations {
-            workloads::operate(&mut self.cluster, operation);
+        let ledger = self.cluster.ledger();
+        // If an ISR member is running, the controller must elect it without help.
+        let may_lead = |id: &BrokerId| ledger.is_current(*id) && ledger.image.is_active(*id);
+        let names: Vec<PartitionName> = (ledger.image.topics().flat_map(partitions_of))
+            .filter(|(.., state)| state.leader.is_none() && !state.isr.iter().any(may_lead))
+            .filter(|(.., state)| !is_repeated || state.replicas.iter().any(|id| !ledger.image.is_online(state, *id)))
+            .map(|(_, name, _)| name)
+            .collect();
+        drop(ledger);
+        for name in names {
+            workloads::operate(&mut self.cluster, AdminOperation::ElectUncleanly(name));
         }
     }
 
@@ -411,26 +380,23 @@ impl Runner {
     /// applied.
     fn unhealthy_reason(&self) -> Option<String> {
         let ledger = self.cluster.ledger();
-        for topic in ledger.image.topics() {
-            for (partition, state) in topic.partitions() {
-                let isr: SortedSet<_> = state.isr.iter().collect();
-                let remains = |id: &&BrokerId| !self.cluster.is_lost(id.0);
-                let replicas: SortedSet<_> = state.replicas.iter().filter(remains).collect();
-                if state.leader.is_none() {
-                    if self.may_stay_offline(&ledger, state) {
-                        continue;
-                    }
-                    return Some(format!("{}-{partition} has no leader", topic.name));
+        for (tp, name, state) in ledger.image.topics().flat_map(partitions_of) {
+            let isr: SortedSet<_> = state.isr.iter().collect();
+            let remains = |id: &&BrokerId| !self.cluster.is_lost(id.0);
+            let replicas: SortedSet<_> = state.replicas.iter().filter(remains).collect();
+            if state.leader.is_none() {
+                if self.may_stay_offline(&ledger, state) {
+                    continue;
                 }
-                let tp = TopicPartition { topic_id: topic.id, partition };
-                if isr != replicas && !ledger.has_permanent_loss(tp) {
-                    let [isr, replicas] = [isr, replicas].map(|ids| ids.iter().map(|id| id.0).collect::<Vec<_>>());
-                    return Some(format!("{}-{partition} has ISR {isr:?} but replicas {replicas:?}", topic.name));
-                }
-                let is_stuck = ledger.has_permanent_loss(tp) || replicas.len() < state.replicas.len();
-                if state.is_reassigning() && !(is_stuck && self.scenario.budget() == Budget::Beyond) {
-                    return Some(format!("the reassignment of {}-{partition} has not completed", topic.name));
-                }
+                return Some(format!("{name} has no leader"));
+            }
+            if isr != replicas && !ledger.has_permanent_loss(tp) {
+                let [isr, replicas] = [isr, replicas].map(|ids| ids.iter().map(|id| id.0).collect::<Vec<_>>());
+                return Some(format!("{name} has ISR {isr:?} but replicas {replicas:?}"));
+            }
+            let is_stuck = ledger.has_permanent_loss(tp) || replicas.len() < state.replicas.len();
+            if state.is_reassigning() && !(is_stuck && self.scenario.budget() == Budget::Beyond) {
+                return Some(format!("the reassignment of {name} has not completed"));
             }
         }
         let remains = |id: &i32| !self.cluster.is_lost(*id);

@@ -2,13 +2,36 @@
 
 use super::{RecordTimes, RunOutcome, Runner, findings::Explainer};
 use crate::{
-    invariants::RunEnd,
+    invariants::{InvariantChecker, RunEnd},
     world::{OVER_BUDGET, RunObservers},
 };
 use collections::SortedMap;
 use history::outcomes::{FinalLog, MeasuredRecord, Measurements, OutcomeName};
 use runtime::simulation::now_ns;
-use scenario::{RunEvidence, schedule::OmittedStep};
+use scenario::{RunEvidence, Scenario, schedule::OmittedStep};
+
+impl RunOutcome {
+    /// Returns the verdict of a run, simulated or real, whose timeline `began_at` this time. It adds to the `evidence` what
+    /// the checker and the measurements show.
+    pub fn judged(
+        scenario: &Scenario,
+        (checker, measured): (&InvariantChecker, &Measurements),
+        began_at: u64,
+        evidence: &RunEvidence<'_>,
+    ) -> Self {
+        let (ledger, seconds) = (&checker.ledger, |at: u64| at.saturating_sub(began_at) as f64 / 1e9);
+        let is_complete = checker.violation.is_none() && evidence.setup_error.is_none() && scenario.service().is_none();
+        let missed = if is_complete { scenario.missed_expectations(&measured.outcomes) } else { Vec::new() };
+        let end_seconds = seconds(ledger.now);
+        let violation = (checker.violation.as_ref())
+            .map(|it| (it.invariant, format!("{} (invariant {})", it.message, it.description), seconds(it.at)))
+            .or_else(|| Some(("accounting", ledger.check_accounting(measured).err()?, end_seconds)));
+        let evidence = RunEvidence { violation, missed: &missed, end_seconds, ..*evidence };
+        let (failure, omitted_steps) = (evidence.verdict(scenario), evidence.optional_steps());
+        let (outcomes, fates) = (measured.outcomes, measured.fates.clone());
+        Self { failure, outcomes, fates, missed, omitted_steps, ..Self::default() }
+    }
+}
 
 impl Runner {
     pub(super) fn verdict(&mut self, end: &RunEnd) -> RunOutcome {
@@ -67,27 +90,18 @@ impl Runner {
         let (ledger, scenario) = (&shared.checker.ledger, &self.scenario);
         let (own_changes, leader_changes) = self.leader_changes.unwrap_or_else(|| self.count_leader_changes());
         let measured = self.measure(shared, own_changes);
-        let is_complete =
-            shared.checker.violation.is_none() && self.setup_error.is_none() && scenario.service().is_none();
-        let missed = if is_complete { scenario.missed_expectations(&measured.outcomes) } else { Vec::new() };
-        let violation = (shared.checker.violation.as_ref())
-            .map(|it| (it.invariant, format!("{} (invariant {})", it.message, it.description), self.seconds(it.at)));
-        let end_seconds = self.seconds(ledger.now);
         let evidence = RunEvidence {
-            violation: violation
-                .or_else(|| Some(("accounting", ledger.check_accounting(&measured).err()?, end_seconds))),
             setup_error: self.setup_error.as_deref(),
             omitted,
             program_error: self.program_error.as_deref(),
-            missed: &missed,
             recovery_time: self.recovery_time,
-            end_seconds,
             faults: ledger.faults.values().sum(),
+            ..RunEvidence::default()
         };
-        let (failure, omitted_steps) = (evidence.verdict(scenario), evidence.optional_steps());
+        let judged = RunOutcome::judged(scenario, (&shared.checker, &measured), self.began_at, &evidence);
         let explainer = Explainer { scenario, ledger, causes: &shared.causes, began_at: self.began_at };
         let mut findings = explainer.findings(&measured, self.offline.as_deref().unwrap_or_default());
-        findings.sort_by_key(|finding| missed.iter().all(|missed| missed.name != finding.outcome));
+        findings.sort_by_key(|finding| judged.missed.iter().all(|missed| missed.name != finding.outcome));
         let seconds = |times: &mut dyn Iterator<Item = u64>| {
             let mut all: Vec<f64> = times.map(|at| self.seconds(at)).collect();
             all.sort_by(f64::total_cmp);
@@ -97,12 +111,7 @@ impl Runner {
             (*name, seconds(&mut records.iter().map(|record| record.acknowledged_at.unwrap_or(record.sent_at))))
         };
         RunOutcome {
-            failure,
-            outcomes: measured.outcomes,
-            fates: measured.fates.clone(),
-            missed,
             findings,
-            omitted_steps,
             faults: ledger.faults.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
             leader_changes,
             withheld_faults: self.count_withheld(omitted),
@@ -115,7 +124,7 @@ impl Runner {
                 affected: measured.affected.iter().map(times_of).collect(),
                 delays: measured.delays.clone(),
             },
-            ..RunOutcome::default()
+            ..judged
         }
     }
 }

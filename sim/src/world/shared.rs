@@ -26,8 +26,6 @@ pub struct RunObservers {
     pub checker: InvariantChecker,
     /// The condensed event log of the run so far.
     pub timeline: crate::recording::timeline::Timeline,
-    /// The outcomes of client operations.
-    pub history: history::stats::HistoryStats,
     /// What the clients experienced.
     pub meter: history::outcomes::OutcomeMeter,
     /// The events of the cluster that explain the outcomes.
@@ -50,7 +48,7 @@ impl RunObservers {
     /// Returns the counts of the client history in one line. It mentions transactions only if there are any.
     pub fn summary(&self) -> String {
         let transactions = self.checker.ledger.client_transactions.stats();
-        let mut parts = vec![self.history.to_string()];
+        let mut parts = vec![self.meter.summary()];
         parts.extend((transactions.transactions > 0).then(|| transactions.to_string()));
         parts.join("  ")
     }
@@ -124,9 +122,6 @@ impl RunObservers {
 
     fn dispatch(&mut self, envelope: &EventEnvelope, broker: BrokerId, fact: AnyEvent<'_>) -> EventEffects {
         let observed = ObservedEvent { at: envelope.at, ordinal: envelope.ordinal, broker, event: fact };
-        if let AnyEvent::Client(event) = fact {
-            self.history.count(event);
-        }
         self.liveness.observe(&fact);
         let held = self.checker.violation.is_none();
         self.checker.observe(&observed);

@@ -15,10 +15,11 @@ use client::{
     admin::NewTopic,
     cluster::Cluster,
     consumer::{Consumer, ConsumerOptions},
-    producer::{ProduceErrorKind, Producer, ProducerOptions, ProducerRecord},
+    producer::{ProduceError, ProduceErrorKind, Producer, ProducerOptions, ProducerRecord, RecordMetadata},
 };
 use collections::{SortedMap, SortedSet};
-use fault_injection::{FaultInjector, NodeFault};
+use fault_injection::NodeFault;
+use futures_util::future::OptionFuture;
 use metadata::config::duration;
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::{
@@ -28,7 +29,7 @@ use runtime::{
 };
 use serde::Serialize;
 use std::{io::IsTerminal, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
-use supervisor::LocalCluster;
+use supervisor::{LocalCluster, NodeState};
 
 /// The maximum number of records in flight.
 const IN_FLIGHT_MAX: usize = 20_000;
@@ -98,15 +99,15 @@ struct FaultArgs {
 }
 
 impl FaultArgs {
-    fn selected(&self) -> Option<(NodeFault, Duration)> {
-        let Self { kill_every, pause_every, blackout_every, roll_every } = self;
+    /// Returns the fault, its name in the summary line, and its interval.
+    fn selected(&self) -> Option<(NodeFault, &'static str, Duration)> {
         let all = [
-            (NodeFault::Kill, kill_every),
-            (NodeFault::Pause, pause_every),
-            (NodeFault::Blackout, blackout_every),
-            (NodeFault::RollingRestart, roll_every),
+            (NodeFault::Kill, "kills", self.kill_every),
+            (NodeFault::Pause, "pauses", self.pause_every),
+            (NodeFault::Blackout, "blackouts", self.blackout_every),
+            (NodeFault::RollingRestart, "rolling restarts", self.roll_every),
         ];
-        all.into_iter().find_map(|(fault, every)| Some((fault, (*every)?)))
+        all.into_iter().find_map(|(fault, name, every)| Some((fault, name, every?)))
     }
 }
 
@@ -118,7 +119,7 @@ struct Target {
     group: String,
     /// The local cluster, if faults are injected into it.
     local: Option<LocalCluster>,
-    /// Its nodes that ran at the start. Those that the user has killed or paused are left alone.
+    /// Its nodes that ran at the start. Those that the user has killed, paused or cut off are left alone.
     nodes: Vec<i32>,
 }
 
@@ -126,8 +127,7 @@ struct Target {
 #[derive(Default)]
 struct Ledger {
     acknowledged: SortedMap<u64, Option<Offset>>,
-    rejected: u64,
-    rejected_numbers: Vec<u64>,
+    rejected: Vec<u64>,
     unknown: u64,
     last_acknowledged: Option<Instant>,
     longest_gap: Duration,
@@ -153,66 +153,64 @@ struct VerifyReport {
     acknowledged_per_second: u64,
 }
 
-impl VerifyReport {
+/// The result of either kind of verification.
+trait Findings: Serialize {
+    fn is_clean(&self) -> bool;
+    /// Prints the report for people.
+    fn print(&self, arguments: &VerifyArgs);
+}
+
+impl Findings for VerifyReport {
     fn is_clean(&self) -> bool {
         let balanced = self.sent == self.acknowledged + self.rejected + self.unknown;
         balanced && self.acknowledged > 0 && self.lost + self.duplicated + self.reordered + self.rejected_but_read == 0
+    }
+
+    fn print(&self, arguments: &VerifyArgs) {
+        let Self { sent, acknowledged, rejected, unknown, lost, duplicated, reordered, read, .. } = self;
+        println!(
+            "verify: sent {sent}  acknowledged {acknowledged}  rejected {rejected}  unknown {unknown}  \
+             lost {lost}  duplicated {duplicated}  reordered {reordered}   {}",
+            if self.is_clean() { "OK" } else { "FAILED" }
+        );
+        println!(
+            "        {read} read, {} acknowledged per second, longest time without an acknowledgement {} ms{}",
+            self.acknowledged_per_second,
+            self.longest_gap_ms,
+            arguments.fault_summary(self.faults_injected)
+        );
     }
 }
 
 impl VerifyArgs {
     /// Runs the verification and prints its report. Exits with code 1 unless the report is clean.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        if self.transactions.transactions {
-            return self.run_transactions();
+        match self.transactions.transactions {
+            true => block_on_real(self.on_new_topics(&["", "-output"], Self::verify_transactions)),
+            false => block_on_real(self.on_new_topics(&[""], Self::verify)),
         }
-        let report =
-            block_on_real(self.on_new_topics(&[""], async |target| self.verify(target).await, VerifyReport::is_clean))?;
-        match self.output {
-            OutputFormat::Json => print_json(&report)?,
-            OutputFormat::Table => {
-                let VerifyReport { sent, acknowledged, rejected, unknown, lost, duplicated, reordered, .. } = &report;
-                println!(
-                    "verify: sent {sent}  acknowledged {acknowledged}  rejected {rejected}  unknown {unknown}  \
-                     lost {lost}  duplicated {duplicated}  reordered {reordered}   {}",
-                    if report.is_clean() { "OK" } else { "FAILED" }
-                );
-                println!(
-                    "        {} read, {} acknowledged per second, longest time without an acknowledgement {} ms{}",
-                    report.read,
-                    report.acknowledged_per_second,
-                    report.longest_gap_ms,
-                    self.fault_summary(report.faults_injected)
-                );
-            }
-        }
-        Ok(ExitCode::from(u8::from(!report.is_clean())))
     }
 
     fn fault_summary(&self, times: u64) -> String {
-        self.faults.selected().map_or_else(String::new, |(fault, _)| format!(", {times} {}", fault.plural_name()))
+        self.faults.selected().map_or_else(String::new, |(_, name, _)| format!(", {times} {name}"))
     }
 
-    /// Creates a topic for each suffix of the name, runs a verification, and cleans up, also after SIGINT or SIGTERM.
-    /// The topics of a failed verification are kept as evidence.
-    async fn on_new_topics<R>(
+    /// Creates a topic for each suffix of the name, runs a verification, cleans up, also after SIGINT or SIGTERM, and
+    /// prints the report. The topics of a failed verification are kept as evidence.
+    async fn on_new_topics<R: Findings>(
         &self,
         suffixes: &[&str],
-        verify: impl AsyncFnOnce(&Target) -> Result<R, CliError>,
-        is_clean: fn(&R) -> bool,
-    ) -> Result<R, CliError> {
+        verify: impl AsyncFnOnce(&Self, &Target) -> Result<R, CliError>,
+    ) -> Result<ExitCode, CliError> {
         let target = Box::pin(self.create_topics(suffixes)).await?;
-        let (result, is_evidence) = runtime::select! {
+        let result = runtime::select! {
             signal = task::termination_requested() => {
                 signal?;
-                (Err(CliError { message: "interrupted".into(), code: INTERRUPTED }), false)
+                Err(CliError { message: "interrupted".into(), code: INTERRUPTED })
             }
-            result = Box::pin(verify(&target)) => {
-                let is_evidence = !result.as_ref().is_ok_and(is_clean);
-                (result, is_evidence)
-            }
+            result = Box::pin(verify(self, &target)) => result,
         };
-        let keeps = self.keep || is_evidence;
+        let keeps = self.keep || result.as_ref().map_or_else(|error| error.code != INTERRUPTED, |it| !it.is_clean());
         let cleaned = time::timeout(CLEAN_UP_TIMEOUT, Box::pin(target.clean_up(keeps))).await;
         let cleaned = cleaned.unwrap_or_else(|_| Err(CliError::new("timed out")));
         if let Err(error) = &cleaned {
@@ -222,7 +220,12 @@ impl VerifyArgs {
             let (list, arguments) = (comma_list(&target.topics), target.topics.join(" "));
             eprintln!("gregor: kept {list}: delete with `gregor topic delete {arguments}`");
         }
-        result
+        let report = result?;
+        match self.output {
+            OutputFormat::Json => print_json(&report)?,
+            OutputFormat::Table => report.print(self),
+        }
+        Ok(ExitCode::from(u8::from(!report.is_clean())))
     }
 
     async fn create_topics(&self, suffixes: &[&str]) -> Result<Target, CliError> {
@@ -254,27 +257,15 @@ impl VerifyArgs {
             Ok(())
         };
         session.watch(Dependency::Controller, create).await?;
-        let mut nodes = local.as_ref().map(LocalCluster::ids).unwrap_or_default();
-        nodes.retain(|id| local.as_ref().is_some_and(|local| local.pid(*id).is_some() && !local.is_paused(*id)));
+        let states = OptionFuture::from(local.as_ref().map(LocalCluster::states)).await.unwrap_or_default();
+        let nodes = states.into_iter().filter(|(_, state)| *state == NodeState::Running).map(|(id, _)| id).collect();
         Ok(Target { session, topics, group, local, nodes })
-    }
-
-    /// Starts to inject the faults, if there are any.
-    fn inject_faults(&self, target: &Target, ledger: &Arc<Lock<Ledger>>) -> Option<FaultInjector> {
-        let (local, (fault, every)) = target.local.clone().zip(self.faults.selected())?;
-        let (admin, topic) = (target.session.admin.clone(), target.topics[0].clone());
-        Some(FaultInjector::start(fault, every, local, target.nodes.clone(), admin, topic, Arc::clone(ledger)))
     }
 
     async fn verify(&self, target: &Target) -> Result<VerifyReport, CliError> {
         let ledger = Arc::new(Lock::new(LockRank::Verification, Ledger::default()));
         let (cluster, topic) = (&target.session.cluster, &target.topics[0]);
-        let injector = self.inject_faults(target, &ledger);
-        let (sent, seconds) = self.write(cluster, topic, &ledger).await;
-        let faults = match injector {
-            Some(injector) => injector.finish().await?,
-            None => 0,
-        };
+        let ((sent, seconds), faults) = self.with_faults(target, &ledger, self.write(cluster, topic, &ledger)).await?;
         progress(|| format!("reading back {} partitions", self.partitions));
         let mut report = self.read(cluster, topic, &ledger, sent).await?;
         (report.faults_injected, report.acknowledged_per_second) =
@@ -359,9 +350,8 @@ impl VerifyArgs {
         }
         let ledger = ledger.lock();
         report.acknowledged = ledger.acknowledged.len() as u64;
-        (report.rejected, report.unknown) = (ledger.rejected, ledger.unknown);
-        report.rejected_but_read =
-            ledger.rejected_numbers.iter().filter(|number| found.contains_key(number)).count() as u64;
+        (report.rejected, report.unknown) = (ledger.rejected.len() as u64, ledger.unknown);
+        report.rejected_but_read = ledger.rejected.iter().filter(|number| found.contains_key(number)).count() as u64;
         report.longest_gap_ms = u64::try_from(ledger.longest_gap.as_millis()).unwrap_or(u64::MAX);
         for (number, offset) in &ledger.acknowledged {
             let kept = found.get(number).is_some_and(|found| offset.is_none_or(|offset| offset == *found));
@@ -412,7 +402,8 @@ impl Ledger {
             let (seconds, acknowledged) = (started_at.elapsed().as_secs(), self.acknowledged.len());
             format!(
                 "t+{seconds}s  sent {sent}  acknowledged {acknowledged}  rejected {}  unknown {}",
-                self.rejected, self.unknown
+                self.rejected.len(),
+                self.unknown
             )
         });
     }
@@ -432,11 +423,7 @@ impl Ledger {
         }
     }
 
-    fn record_result(
-        &mut self,
-        number: u64,
-        result: Result<client::producer::RecordMetadata, client::producer::ProduceError>,
-    ) {
+    fn record_result(&mut self, number: u64, result: Result<RecordMetadata, ProduceError>) {
         match result {
             Ok(metadata) => {
                 self.record_progress();
@@ -444,10 +431,7 @@ impl Ledger {
             }
             Err(error) => {
                 match error.kind {
-                    ProduceErrorKind::Rejected => {
-                        self.rejected += 1;
-                        self.rejected_numbers.push(number);
-                    }
+                    ProduceErrorKind::Rejected => self.rejected.push(number),
                     ProduceErrorKind::Unknown => self.unknown += 1,
                 }
                 self.first_error.get_or_insert_with(|| error.to_string());

@@ -94,6 +94,9 @@ impl Measurements {
 pub struct OutcomeMeter {
     records: Records,
     sends: Tally,
+    /// The records that consumers have received: all, and those of the final drain.
+    polled: u64,
+    drained: u64,
     transactions: SortedMap<TransactionName, MeasuredTransaction>,
     /// The transaction that each producer began last.
     current: SortedMap<u32, TransactionName>,
@@ -122,6 +125,22 @@ impl OutcomeMeter {
         } else if let Some(event) = event.downcast_ref() {
             self.observe_reader(at, event);
         }
+    }
+
+    /// Returns how many records all consumers have received.
+    pub fn records_polled(&self) -> u64 {
+        self.polled
+    }
+
+    /// Returns the counts of the sends and the polls in one line.
+    pub fn summary(&self) -> String {
+        let [acknowledged, rejected, unknown] =
+            [Fate::Acknowledged, Fate::Failed, Fate::WithoutResult].map(|fate| self.sends.count(fate));
+        let (sent, polled, drained) = (self.sends.total, self.polled - self.drained, self.drained);
+        format!(
+            "sent {sent}  acknowledged {acknowledged}  rejected {rejected}  unknown {unknown}  polled {polled}  \
+             drained {drained}"
+        )
     }
 
     fn observe_client(&mut self, at: u64, event: &ClientEvent) {
@@ -180,6 +199,8 @@ impl OutcomeMeter {
     }
 
     fn polled(&mut self, at: u64, reader: u32, (from, offset): (&NamedPartition, Offset), tag: RecordTag) {
+        self.polled += 1;
+        self.drained += u64::from(reader == ClientEvent::DRAIN);
         let process = self.committed_readers.get(&reader).copied();
         if let Some(record) = self.records.get_mut(&tag) {
             record.polled_offset = Some(offset);

@@ -60,19 +60,10 @@ pub fn describe(history: &[(u64, HistoryEvent)], began_at: u64) -> String {
 /// Returns the result of a run.
 pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: PlayedRun) -> RunOutcome {
     let (measured, checker) = (measure(scenario, history, &played), check(scenario, history, &played));
-    let missed = scenario.missed_expectations(&measured.outcomes);
-    let seconds = |at: u64| at.saturating_sub(played.began_at) as f64 / 1e9;
-    let evidence = RunEvidence {
-        violation: (checker.violation.map(|it| (it.invariant, it.message, seconds(it.at))))
-            .or_else(|| Some(("accounting", checker.ledger.check_accounting(&measured).err()?, 0.0))),
-        omitted: &played.timeline.omitted,
-        missed: &missed,
-        recovery_time: played.recovery_time,
-        ..RunEvidence::default()
-    };
-    let (failure, omitted_steps) = (evidence.verdict(scenario), evidence.optional_steps());
-    let (faults, Measurements { outcomes, fates, .. }) = (played.timeline.faults, measured);
-    RunOutcome { failure, outcomes, fates, missed, faults, omitted_steps, ..RunOutcome::default() }
+    let (omitted, recovery_time) = (&played.timeline.omitted, played.recovery_time);
+    let evidence = RunEvidence { omitted, recovery_time, ..RunEvidence::default() };
+    let judged = RunOutcome::judged(scenario, (&checker, &measured), played.began_at, &evidence);
+    RunOutcome { faults: played.timeline.faults, ..judged }
 }
 
 fn measure(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &PlayedRun) -> Measurements {

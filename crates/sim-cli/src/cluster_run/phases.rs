@@ -13,8 +13,7 @@ use sim::{
 };
 use std::{path::Path, sync::Arc, time::Duration};
 use supervisor::{
-    ClientProcesses, ClusterMonitor, LocalCluster, ObservedCluster, PLAYER_TICK, PlayedTimeline, Player, PlayerSetup,
-    Supervisor, proxy::Proxy,
+    ClientProcesses, ClusterMonitor, LocalCluster, PlayedTimeline, Player, PlayerSetup, Supervisor, proxy::Proxy,
 };
 
 /// The time for each phase outside the timeline. It allows for slow hosts and for the start of several JVMs.
@@ -212,10 +211,10 @@ pub(super) async fn set_up(scenario: &Scenario, nodes: &Nodes) -> Result<(), Str
     for id in nodes.cluster.ids() {
         nodes.cluster.start(id).await.map_err(|error| error.message)?;
     }
-    wait_until_healthy(scenario, nodes, PHASE_TIMEOUT).await?;
+    wait_until_healthy(nodes, PHASE_TIMEOUT).await?;
     let client = client(&nodes.cluster)?;
     within(PHASE_TIMEOUT, "the topics were not created", workloads::create_topics(client, scenario)).await??;
-    wait_until_healthy(scenario, nodes, PHASE_TIMEOUT).await
+    wait_until_healthy(nodes, PHASE_TIMEOUT).await
 }
 
 /// Waits for the cluster to recover, stops the clients and reads all records. Notes the time of the recovery in
@@ -230,12 +229,12 @@ async fn settle(
     let PlayedRun { offline, recovery_time, .. } = played;
     let limit = scenario.settles_within().max(PHASE_TIMEOUT);
     let healed_at = time::now();
-    if let Err(reason) = wait_until_healthy(scenario, nodes, limit).await {
-        let observed = nodes.monitor.observed();
+    if let Err(reason) = wait_until_healthy(nodes, limit).await {
+        let (observed, brokers) = (nodes.monitor.observed(), Vec::from_iter(1..=scenario.cluster.brokers));
         let leaderless = observed.partitions().filter(|(_, view)| view.leader.is_none()).map(|(tp, _)| tp);
         offline.extend(leaderless.filter(|tp| scenario.topic(&tp.topic).is_some()).cloned());
         // A partition without a leader is an outcome: the configuration may require an operator's election.
-        if offline.is_empty() || unhealthy(scenario, &observed, healed_at, |view| view.leader.is_some()).is_some() {
+        if offline.is_empty() || observed.unhealthy(&brokers, healed_at, &|_, view| view.leader.is_some()).is_some() {
             return Err(reason);
         }
         offline.iter().for_each(|tp| log.print("OFFLINE", &format!("{tp} has no leader")));
@@ -250,38 +249,8 @@ async fn settle(
 }
 
 /// Waits until every broker lists all brokers, and every partition has a leader and a full ISR.
-pub(super) async fn wait_until_healthy(scenario: &Scenario, nodes: &Nodes, limit: Duration) -> Result<(), String> {
-    let since = time::now();
-    loop {
-        if let Some(id) = nodes.cluster.ids().into_iter().find(|id| nodes.cluster.pid(*id).is_none())
-            && nodes.cluster.has_exited(id).await
-        {
-            let log = nodes.cluster.log_file(id);
-            return Err(format!("node {id} exited: see {}", log.display()));
-        }
-        let Some(reason) = unhealthy(scenario, &nodes.monitor.observed(), since, |_| true) else { return Ok(()) };
-        if since.elapsed() > limit {
-            return Err(format!("after {} s, {reason}", limit.as_secs()));
-        }
-        time::sleep(5 * PLAYER_TICK).await;
-    }
-}
-
-/// Describes a broker that has not listed all brokers since that time, or else a selected partition with a short ISR.
-fn unhealthy(
-    scenario: &Scenario,
-    observed: &ObservedCluster,
-    since: time::Instant,
-    is_selected: impl Fn(&PartitionView) -> bool,
-) -> Option<String> {
-    let count = scenario.cluster.brokers;
-    let knows_all = |id: &i32| observed.brokers_known_to(*id, since).is_some_and(|known| known.len() == count as usize);
-    if let Some(id) = (1..=count).find(|id| !knows_all(id)) {
-        return Some(format!("broker {id} does not respond, or does not list all brokers"));
-    }
-    let is_short = |view: &PartitionView| view.leader.is_none() || view.isr.len() < view.replicas.len();
-    let short = observed.partitions().find(|(_, view)| is_selected(view) && is_short(view));
-    short.map(|(tp, _)| format!("{tp} is offline or under-replicated"))
+pub(super) async fn wait_until_healthy(nodes: &Nodes, limit: Duration) -> Result<(), String> {
+    nodes.monitor.wait_until_healthy((&nodes.cluster, &nodes.cluster.ids()), limit, &|_, _| true).await
 }
 
 /// Awaits a phase. `failure` says what did not happen if it takes too long.

@@ -37,7 +37,7 @@ pub async fn play(scenario: &Scenario, nodes: &Nodes, format: OutputFormat) -> R
     player.play(|| Some(service.progress())).await;
     player.heal().await.map_err(CliError::new)?;
     if service.progress() != ServiceProgress::Ended {
-        phases::wait_until_healthy(scenario, nodes, phases::PHASE_TIMEOUT).await.map_err(CliError::new)?;
+        phases::wait_until_healthy(nodes, phases::PHASE_TIMEOUT).await.map_err(CliError::new)?;
     }
     service.allow_time();
     service.finish();

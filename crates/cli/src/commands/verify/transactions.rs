@@ -4,14 +4,15 @@
 //! Producers write transactions to one topic and abort a fifth of them. A pipeline copies that topic to a second one,
 //! exactly once. `read_committed` consumers follow both, and a last one reads them again from the beginning.
 
-use super::{Ledger, PROGRESS_INTERVAL, Target, VerifyArgs, progress};
-use crate::output::{CliError, OutputFormat, print_json, table};
+use super::{Findings, Ledger, PROGRESS_INTERVAL, Target, VerifyArgs, progress};
+use crate::output::{CliError, table};
 use client::{
     Consumer, ConsumerOptions, GroupOptions, PartitionName, ProducerOptions,
     cluster::Cluster,
     consumer::{Assignor, ClassicProtocol, GroupProtocol},
 };
 use collections::SortedMap;
+use futures_util::future::try_join_all;
 use history::{
     clients::{
         CommittedReader, PendingOperations, TransactionOptions, TransactionalProducer, partitions_of, pipeline,
@@ -24,15 +25,14 @@ use protocol::transaction::TransactionVersion;
 use runtime::{
     observe,
     sync::{self, Lock, LockRank, Shutdown},
-    task::{self, JoinHandle, block_on_real},
-    time,
+    task, time,
 };
 use serde::Serialize;
-use std::{any::Any, process::ExitCode, sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc, time::Duration};
 
 /// The number of pipeline members, and of consumers that follow both topics.
-const MEMBERS: u32 = 2;
-const READERS: u32 = 2;
+const MEMBERS: usize = 2;
+const READERS: usize = 2;
 const ABORT_PERCENT: u32 = 20;
 /// The maximum number of records in a producer's transaction, and in the pipeline's.
 const RECORDS_MAX: usize = 100;
@@ -67,7 +67,7 @@ pub struct TransactionVerifyArgs {
 
 /// The result of a verification.
 #[derive(Debug, Default, Serialize)]
-struct TransactionReport {
+pub(super) struct TransactionReport {
     #[serde(flatten)]
     stats: TransactionStats,
     unknown: u64,
@@ -105,13 +105,16 @@ impl TransactionReport {
         }
         report
     }
+}
 
+impl Findings for TransactionReport {
     /// Returns whether nothing is wrong, and records have passed through the producers and the pipeline.
     fn is_clean(&self) -> bool {
         self.stats.processed > 0 && self.contradictions.is_empty() && self.stalled.is_none()
     }
 
-    fn print(&self, faults: &str) {
+    fn print(&self, arguments: &VerifyArgs) {
+        let faults = arguments.fault_summary(self.faults_injected);
         let TransactionStats { sent, read, processed, forgiven, .. } = self.stats;
         println!("verify: {}   {}", self.stats, if self.is_clean() { "OK" } else { "FAILED" });
         println!("        records sent {sent}  read {read}  processed by the pipeline {processed}");
@@ -154,14 +157,6 @@ fn record_history(ledger: Arc<Lock<Ledger>>) -> Arc<Lock<TransactionHistory>> {
     history
 }
 
-async fn join<T: Send + 'static>(tasks: Vec<JoinHandle<T>>) -> Result<Vec<T>, CliError> {
-    let mut results = Vec::new();
-    for task in tasks {
-        results.push(task.await?);
-    }
-    Ok(results)
-}
-
 /// Describes the clients of one kind whose stop timeout expired, if there are any.
 fn stuck_clients(kind: &str, expired: &[bool]) -> Option<String> {
     let (stuck, seconds) = (expired.iter().filter(|has_expired| **has_expired).count(), STOP_TIMEOUT.as_secs());
@@ -169,73 +164,51 @@ fn stuck_clients(kind: &str, expired: &[bool]) -> Option<String> {
 }
 
 impl VerifyArgs {
-    /// Runs the verification of transactions and prints its report. Exits with code 1 unless the report is clean.
-    pub(super) fn run_transactions(&self) -> Result<ExitCode, CliError> {
-        let verify = async |target: &Target| self.verify_transactions(target).await;
-        let report = block_on_real(self.on_new_topics(&["", "-output"], verify, TransactionReport::is_clean))?;
-        match self.output {
-            OutputFormat::Json => print_json(&report)?,
-            OutputFormat::Table => report.print(&self.fault_summary(report.faults_injected)),
-        }
-        Ok(ExitCode::from(u8::from(!report.is_clean())))
-    }
-
-    async fn verify_transactions(&self, target: &Target) -> Result<TransactionReport, CliError> {
+    pub(super) async fn verify_transactions(&self, target: &Target) -> Result<TransactionReport, CliError> {
         let ledger = Arc::new(Lock::new(LockRank::Verification, Ledger::default()));
         let history = record_history(ledger.clone());
         let (cluster, topics) = (&target.session.cluster, &target.topics);
-        let injector = self.inject_faults(target, &ledger);
         let partitions: Vec<_> =
             topics.iter().flat_map(|topic| partitions_of(cluster, topic, self.partitions)).collect();
         let [(stop_producers, stopping), (stop_members, input_done), (stop_readers, output_done)] =
             std::array::from_fn(|_| sync::shutdown());
-        let mut clients = 1..;
-        let mut next = |count: u32| clients.by_ref().take(count as usize).collect::<Vec<u32>>().into_iter();
         // Each client has its own connections, as separate applications would.
         let connect = || Cluster::new(target.session.options());
         let producer = |client| self.producer(connect(), &target.group, client, &stopping);
-        let producers = next(self.transactions.producers)
-            .map(|client| {
-                task::spawn(
-                    "transactional-producer",
-                    transact::run(producer(client), self.transact(&topics[0]), stopping.clone()),
-                )
-            })
-            .collect();
-        let members = next(MEMBERS)
-            .map(|client| {
-                task::spawn("pipeline", pipeline::run(producer(client), self.pipeline(target), input_done.clone()))
-            })
-            .collect();
-        let readers = next(READERS)
-            .map(|reader| {
-                task::spawn(
-                    "committed-reader",
-                    follow(CommittedReader::new(&connect(), reader, &partitions), output_done.clone()),
-                )
-            })
-            .collect();
-        let started_at = time::now();
-        while started_at.elapsed() < self.length {
-            time::sleep(PROGRESS_INTERVAL.min(self.length.saturating_sub(started_at.elapsed()))).await;
-            progress(|| {
-                let (seconds, history) = (started_at.elapsed().as_secs(), history.lock());
-                format!("t+{seconds}s  {}  anomalies {}", history.stats(), history.anomalies().len())
-            });
+        let (mut clients, mut producers, mut members, mut readers) = (1.., Vec::new(), Vec::new(), Vec::new());
+        for client in clients.by_ref().take(self.transactions.producers as usize) {
+            let running = transact::run(producer(client), self.transact(&topics[0]), stopping.clone());
+            producers.push(task::spawn("transactional-producer", running));
         }
-        let committed_per_second = (history.lock().stats().committed as f64 / self.length.as_secs_f64()) as u64;
-        let longest_gap_ms = u64::try_from(ledger.lock().longest_gap.as_millis()).unwrap_or(u64::MAX);
-        stop_producers.request();
-        let faults_injected = match injector {
-            Some(injector) => injector.finish().await?,
-            None => 0,
+        for client in clients.by_ref().take(MEMBERS) {
+            let running = pipeline::run(producer(client), self.pipeline(target), input_done.clone());
+            members.push(task::spawn("pipeline", running));
+        }
+        for client in clients.take(READERS) {
+            let reader = CommittedReader::new(&connect(), client, &partitions);
+            readers.push(task::spawn("committed-reader", follow(reader, output_done.clone())));
+        }
+        let producing = async {
+            let started_at = time::now();
+            while started_at.elapsed() < self.length {
+                time::sleep(PROGRESS_INTERVAL.min(self.length.saturating_sub(started_at.elapsed()))).await;
+                progress(|| {
+                    let (seconds, history) = (started_at.elapsed().as_secs(), history.lock());
+                    format!("t+{seconds}s  {}  anomalies {}", history.stats(), history.anomalies().len())
+                });
+            }
+            let committed_per_second = (history.lock().stats().committed as f64 / self.length.as_secs_f64()) as u64;
+            stop_producers.request();
+            (committed_per_second, u64::try_from(ledger.lock().longest_gap.as_millis()).unwrap_or(u64::MAX))
         };
-        let stuck_producers = stuck_clients("producers", &join(producers).await?);
+        let ((committed_per_second, longest_gap_ms), faults_injected) =
+            self.with_faults(target, &ledger, producing).await?;
+        let stuck_producers = stuck_clients("producers", &try_join_all(producers).await?);
         progress(|| "waiting for the pipeline to process all input".into());
         stop_members.request();
-        let stuck_members = stuck_clients("pipeline members", &join(members).await?);
+        let stuck_members = stuck_clients("pipeline members", &try_join_all(members).await?);
         stop_readers.request();
-        join(readers).await?;
+        try_join_all(readers).await?;
         progress(|| format!("reading back {} partitions", partitions.len()));
         // Every other consumer has stopped, so the end offsets cover all that they read.
         let stalled = read_back(cluster, &partitions).await?.or(stuck_producers).or(stuck_members);
