@@ -155,7 +155,7 @@ def failures_except_stalls(document):
 
 @pytest.mark.parametrize("case", CASES, indirect=True)
 def test_mistake_is_found_explained_shrunk_and_repeated(sim, case, record_property):
-    document = sim.search(case.options, case.faulty_command(), exits=(FAILED,))
+    document = sim.search([*case.options, "--settles-within", "3s"], case.faulty_command(), exits=(FAILED,))
     failure = failures_except_stalls(document)[0]
     number = int(re.match(r"run (\d+)", failure["variant"])[1])
     record_property("found in run", number)

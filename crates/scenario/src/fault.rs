@@ -235,7 +235,7 @@ pub const ALL: &[FaultSpec] = &[
     fault(
         "reject-request",
         Messages,
-        "a service's next request gets the step's error; with `duration`, so do those that follow, until it exits",
+        "a service's next request gets the step's error; with `duration`, so do all that follow in that time",
     )
     .of_service(),
     fault("aborted-input", Cluster, "a transaction writes to a service's input topics, and is aborted")

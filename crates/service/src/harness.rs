@@ -59,7 +59,7 @@ struct Shared {
     topic_names: Lock<TopicNames>,
     /// Held by the message that the timeline is looking at.
     gate: AsyncMutex<()>,
-    groups_with_offsets: AsyncMutex<SortedSet<String>>,
+    first_commit: AsyncMutex<()>,
     /// How long the timeline takes to react to a message.
     reaction_time: Duration,
     /// Has a clone for each request in flight that concerns the input.
@@ -81,7 +81,7 @@ struct State {
     armed: Vec<ArmedFault>,
     last_fault: usize,
     /// The processes that have had a permanent error or an outage, after which they may stop working.
-    may_stop: Vec<Process>,
+    may_stop: SortedSet<Process>,
     /// When the service sent its requests, oldest first. The reference is dead once a request or its connection has ended.
     requests: Vec<(Duration, Weak<()>)>,
     /// The aborted transactions that the timeline has asked for, and that are not written yet.
@@ -147,7 +147,7 @@ impl Harness {
             changed: Arc::default(),
             topic_names: Lock::new(LockRank::ServiceTopicNames, TopicNames::default()),
             gate: AsyncMutex::new(()),
-            groups_with_offsets: AsyncMutex::default(),
+            first_commit: AsyncMutex::new(()),
             reaction_time,
             in_flight: Arc::new(()),
         }))

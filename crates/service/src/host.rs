@@ -72,6 +72,8 @@ struct Sockets {
     events: mpsc::UnboundedSender<HostEvent>,
     /// The queue of responses of each open connection.
     connections: Lock<SortedMap<u64, mpsc::UnboundedSender<Bytes>>>,
+    /// Has a clone for each connection, also during its TLS handshake.
+    open: Arc<()>,
     last_id: AtomicU64,
     request_bytes: AtomicUsize,
     has_served_instance: AtomicBool,
@@ -91,6 +93,7 @@ impl Host {
         let sockets = Arc::new(Sockets {
             events: reported.clone(),
             connections: Lock::new(LockRank::ServiceHost, SortedMap::new()),
+            open: Arc::new(()),
             last_id: AtomicU64::new(0),
             request_bytes: AtomicUsize::new(0),
             has_served_instance: AtomicBool::new(false),
@@ -174,6 +177,11 @@ impl Sockets {
     /// Serves one connection. Only the ports `of_service` have its TLS, and not those of the tools.
     async fn serve(self: Arc<Self>, mut stream: Stream, (instance, broker): (usize, i32), of_service: bool) {
         self.has_served_instance.fetch_or(instance != TOOLS, Relaxed);
+        let open = self.open.clone();
+        if Arc::strong_count(&open) > CONNECTIONS_MAX + 1 {
+            return self
+                .report(HostEvent::Failed(format!("it has over {CONNECTIONS_MAX} connections: let it close some")));
+        }
         if let Some(tls) = self.tls.as_ref().filter(|_| of_service) {
             match tls.accept(stream).await {
                 Ok(encrypted) => stream = encrypted,
@@ -181,10 +189,6 @@ impl Sockets {
             }
         }
         let (connection, (queue, mut responses)) = (self.last_id.fetch_add(1, Relaxed), mpsc::unbounded_channel());
-        if self.connections.lock().len() >= CONNECTIONS_MAX {
-            return self
-                .report(HostEvent::Failed(format!("it has over {CONNECTIONS_MAX} connections: let it close some")));
-        }
         self.request_bytes.fetch_add(REQUEST_OVERHEAD, Relaxed);
         self.connections.lock().insert(connection, queue);
         self.report(HostEvent::Opened { connection, instance, broker });
@@ -207,10 +211,16 @@ impl Sockets {
     async fn read_requests(&self, connection: u64, mut socket: ReadHalf, of_service: bool) -> Option<()> {
         let (reader, mut buffer, mut login) = (FrameReader::new(FRAME_BYTES_MAX), BytesMut::new(), Login::default());
         loop {
+            if self.request_bytes.load(Relaxed) > REQUEST_BYTES_MAX {
+                let message = format!("it has sent over {} MiB: give it less to do", REQUEST_BYTES_MAX >> 20);
+                self.report(HostEvent::Failed(message));
+                return None;
+            }
             let frame = match reader.next(&mut buffer) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => {
-                    socket.read(&mut buffer).await.ok().filter(|count| *count > 0)?;
+                    let count = socket.read(&mut buffer).await.ok().filter(|count| *count > 0)?;
+                    self.request_bytes.fetch_add(count, Relaxed);
                     continue;
                 }
                 Err(FrameError::BadLength { declared, .. }) => {
@@ -222,11 +232,7 @@ impl Sockets {
                 }
                 Err(_) => return None,
             };
-            if self.request_bytes.fetch_add(frame.len() + REQUEST_OVERHEAD, Relaxed) > REQUEST_BYTES_MAX {
-                let message = format!("it has sent over {} MiB: give it less to do", REQUEST_BYTES_MAX >> 20);
-                self.report(HostEvent::Failed(message));
-                return None;
-            }
+            self.request_bytes.fetch_add(REQUEST_OVERHEAD, Relaxed);
             let Reception { response, obstacle } = login.receive(&self.logins, &frame);
             obstacle.into_iter().for_each(|obstacle| self.report(HostEvent::Obstacle(obstacle)));
             match response {

@@ -35,8 +35,8 @@ pub fn expect_outputs_of(scenario: &mut Scenario, measured: &mut RunOutcome) {
     let Some(summary) = measured.service.as_ref().filter(|_| measured.failure.is_none()) else { return };
     // Twice as long, because a periodic job may have come early.
     let window = TimeSpan::millis(1_000 * (2.0 * summary.lateness_seconds).ceil() as u64);
-    if window.0 > oracle::SETTLES_WITHIN {
-        scenario.expect.settles_within = scenario.expect.settles_within.max(Some(window));
+    if window.0 > scenario.expect.settles_within.map_or(oracle::SETTLES_WITHIN, |stated| stated.0) {
+        scenario.expect.settles_within = Some(window);
     }
     let (outputs, stated) = (oracle::expected_outputs(scenario, &summary.counts), scenario.service_mut());
     let stated = stated.expect("the scenario has a service").expected.get_or_insert(outputs).clone();

@@ -51,7 +51,8 @@ pub enum EntryKind {
     FetchesFrom {
         tp: PartitionName,
         offset: i64,
-        committed: i64,
+        /// `None` if a group has no offset.
+        committed: Option<i64>,
     },
     Exchange(Exchange),
 }
@@ -170,6 +171,8 @@ pub struct PartitionProgress {
     pub end: i64,
     /// The committed offset of each group that reads the partition, and the process that has last used the group.
     groups: SortedMap<String, (i64, Process)>,
+    /// The most groups that one process has used.
+    groups_max: usize,
     /// The lowest offset that has been fetched since the latest process took the partition.
     resumed_at: i64,
     /// The instance that fetches the partition, and the offset after what it has received.
@@ -225,8 +228,12 @@ pub struct Journal {
     pub had_overdue_request: bool,
     /// Whether a process has stopped working after an error that allows it.
     pub had_to_restart: bool,
-    /// How much longer than usual the service may make no progress: the time of its start, and of an outage.
+    /// How much longer than usual the service may make no progress: the time that it takes to start.
     pub grace: Duration,
+    /// The end of the latest outage. The service need make no progress before that.
+    pub outage_ends_at: Duration,
+    /// The groups to which gregor has given offsets.
+    pub groups_with_offsets: SortedSet<String>,
     /// Whether it has fetched its input with `read_uncommitted`.
     pub reads_uncommitted: bool,
     /// When its effects, or the result of its check, were last seen to change.
@@ -317,13 +324,21 @@ impl Journal {
         let partition = self.partitions.get_mut(tp).expect("checked above");
         let (position, committed) = (partition.position.replace((process.instance, offset)), partition.committed());
         let rewinds = offset < committed && position.is_some_and(|(_, position)| position >= committed);
-        partition.resumed_at = if earlier.is_none() { offset } else { partition.resumed_at.min(offset) };
+        // A process that has not asked for its group's offsets reads for another purpose.
+        let resumes = earlier.is_none() && partition.groups.values().all(|(_, user)| *user == process);
+        partition.resumed_at = if resumes { offset } else { partition.resumed_at.min(offset) };
+        let is_given = |group| self.groups_with_offsets.contains(group);
+        let has_offset = committed > 0 || (!partition.groups.is_empty() && partition.groups.keys().all(is_given));
         if offset > partition.furthest.0 {
             partition.furthest.0 = offset;
             self.progress(at);
         }
         if earlier != Some(true) || rewinds {
-            self.add(at, process, EntryKind::FetchesFrom { tp: tp.clone(), offset, committed });
+            self.add(
+                at,
+                process,
+                EntryKind::FetchesFrom { tp: tp.clone(), offset, committed: has_offset.then_some(committed) },
+            );
         }
     }
 
@@ -362,15 +377,16 @@ impl Journal {
         self.add(at, process, EntryKind::Hit(api, effect));
     }
 
-    /// Records that a process reads a partition for a group. A new group replaces those of dead processes, because a
-    /// service may make up a group at each start.
+    /// Records that a process reads a partition for a group. Once it uses as many groups as its predecessor, they replace
+    /// those, because a service may make up a group at each start.
     pub fn use_group(&mut self, process: Process, group: &str, tp: &PartitionName) {
-        let Some(mut groups) = self.partitions.get(tp).map(|partition| partition.groups.clone()) else { return };
-        if !groups.contains_key(group) {
-            groups.retain(|_, (_, user)| self.is_alive(*user));
-        }
+        let Some(PartitionProgress { groups, groups_max, .. }) = self.partitions.get_mut(tp) else { return };
         groups.entry(group.to_owned()).or_insert((0, process)).1 = process;
-        self.partitions.get_mut(tp).expect("checked above").groups = groups;
+        let own = groups.values().filter(|(_, user)| *user == process).count();
+        if own >= *groups_max {
+            *groups_max = own;
+            groups.retain(|_, (_, user)| user.instance != process.instance || *user == process);
+        }
     }
 
     /// Leaves out the groups that have never committed, if another has. Returns whether there were any.
@@ -478,21 +494,12 @@ impl Journal {
         sample.filter_map(of_input).chain(of_effects).max().unwrap_or_default()
     }
 
-    /// Returns whether a running process has met a fault or an error, after which it may be backing off.
-    pub fn may_back_off(&self) -> bool {
-        self.entries.iter().filter(|entry| self.is_alive(entry.process)).any(|entry| match &entry.what {
-            EntryKind::Hit(..) => true,
-            EntryKind::Exchange(it) => it.api.key == api::PRODUCE && (it.error.is_some() || it.fate != Fate::Delivered),
-            _ => false,
-        })
-    }
-
-    /// Returns the time from the first to the last write of an id, if that has failed. A backoff that doubles is no longer.
-    pub fn retried_for(&self, id: &str) -> Duration {
+    /// Returns how long a running process may wait before it retries the write of an id: twice its last pause.
+    pub fn next_backoff(&self, id: &str) -> Duration {
         let mut writes = self.writes_of(id).filter(|(entry, ..)| self.is_alive(entry.process));
-        match (writes.next(), writes.next_back()) {
-            (Some((first, ..)), Some((last, exchange, part))) if !exchange.has_accepted(part) => {
-                last.at.saturating_sub(first.at)
+        match (writes.next_back(), writes.next_back()) {
+            (Some((last, exchange, part)), Some((previous, ..))) if !exchange.has_accepted(part) => {
+                2 * last.at.saturating_sub(previous.at)
             }
             _ => Duration::ZERO,
         }

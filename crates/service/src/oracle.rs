@@ -2,7 +2,7 @@
 //!
 //! A service may commit before it writes, or write long before it commits, so nothing shows that it has finished. One
 //! rule ends a run: no later output could change the verdict, or the service has been quiet for as long as an output may
-//! take. The run without faults waits longest, and measures that time for the others.
+//! take. The run without faults measures whether that is longer than the default.
 
 use crate::{
     input,
@@ -15,11 +15,9 @@ use std::time::Duration;
 
 /// How long a service must be quiet if no later output could change the verdict.
 pub const QUIET_MIN: Duration = Duration::from_millis(250);
-/// How long an output may follow the last request about the input, unless `settles_within` says otherwise.
-pub const SETTLES_WITHIN: Duration = Duration::from_secs(3);
-/// The least such time for a run without faults, and after an error. It exceeds the defaults of `auto.commit.interval.ms`
-/// and of librdkafka's `reconnect.backoff.max.ms`.
-pub const PATIENCE: Duration = Duration::from_secs(12);
+/// How long an output may follow the last request about the input, unless `settles_within` says otherwise. It exceeds the
+/// defaults of `auto.commit.interval.ms` and of librdkafka's `reconnect.backoff.max.ms`.
+pub const SETTLES_WITHIN: Duration = Duration::from_secs(12);
 /// Longer than the default `commit.interval.ms` of Kafka Streams.
 const STALL_TIMEOUT: Duration = Duration::from_secs(35);
 /// A request that has waited this long is no ordinary long poll.
@@ -333,18 +331,16 @@ impl Comparison {
         if is_incomplete {
             None
         } else if is_measuring {
-            Some(window.max(PATIENCE))
+            Some(window.max(SETTLES_WITHIN))
         } else if has_tool_failed || !self.lost.is_empty() {
-            let is_cluster_hit = scenario.timeline.iter().any(|step| !scenario.strikes_service(step));
-            let backoff = self.lost.iter().take(1).map(|lost| journal.retried_for(&lost.id)).sum::<Duration>();
-            Some(if is_cluster_hit || journal.may_back_off() { window.max(PATIENCE) + backoff } else { window })
+            Some(window + self.lost.first().map_or(Duration::ZERO, |lost| journal.next_backoff(&lost.id)))
         } else if self.breach(scenario, journal).is_some() {
             Some(QUIET_MIN)
         } else if !could_break_promise_later(scenario, journal) {
             Some(stated.unwrap_or(QUIET_MIN))
         } else if self.has_uncommitted_output(journal) {
             // Its input may be processed again.
-            (!journal.has_committed()).then_some(window.max(PATIENCE))
+            (!journal.has_committed()).then_some(window.max(SETTLES_WITHIN))
         } else {
             Some(window)
         }
@@ -363,7 +359,8 @@ fn could_break_promise_later(scenario: &Scenario, journal: &Journal) -> bool {
     scenario.expectation(OutcomeName::Duplicated).max.is_some()
         || service.no_retry_duplicates
         || service.ordered
-        || !(service.effects.is_empty() && service.check.is_empty() && journal.aborted.is_empty())
+        || !service.check.is_empty()
+        || !journal.aborted.is_empty()
 }
 
 /// Returns whether the outputs of one key are in several partitions of a topic, between which Kafka keeps no order.

@@ -209,11 +209,16 @@ impl Planner<'_> {
         all
     }
 
+    /// Returns the topics that have outputs without faults, unless there is only one.
+    fn several_outputs(&self) -> impl Iterator<Item = &String> {
+        let topics = || self.service().output.iter().filter(|topic| !self.service().dead_letter.contains(topic));
+        topics().filter(move |_| topics().count() > 1)
+    }
+
     /// Returns the plans that kill a service as soon as it commits while an output has not left: its first, a later one,
     /// and that of each topic. A service may wait for one write and not for another.
     fn holds_until_commit(&self) -> Vec<Plan> {
-        let topics = self.service().output.iter().filter(|topic| !self.service().dead_letter.contains(topic));
-        let of_topics = topics.filter(|_| self.service().output.len() > 1).map(|topic| (1, 0, Some(topic)));
+        let of_topics = self.several_outputs().map(|topic| (1, 0, Some(topic)));
         let all = [(1, 0, None), (2, self.profile.commits_before_second_produce, None)].into_iter().chain(of_topics);
         let commits_rarely = !self.uses("OffsetCommit") && !self.uses("EndTxn");
         let plan = |(nth, commits, topic): (u64, u64, Option<&String>)| {
@@ -247,6 +252,17 @@ impl Planner<'_> {
                 all.extend(plans.map(|it| {
                     if api == "Produce" && round > 0 { Plan { kind: Some(it.name.clone()), ..it } } else { it }
                 }));
+            }
+        }
+        // A service may check the writes to one topic, and not those to another.
+        for topic in self.several_outputs().filter(|_| round == 0) {
+            let at = Trigger::Before("Produce", 1);
+            for (name, mut steps) in
+                self.faults_of("Produce", at).into_iter().filter(|(_, steps)| steps[0].duration.is_none())
+            {
+                steps[0].topic = Some(topic.clone());
+                let name = format!("{name} to {topic}");
+                all.push(Plan { name: name.clone(), ..self.plan(Stage::Requests, name, at, steps) });
             }
         }
         for api in used.filter(|api| round == 0 && !DECISIVE.contains(api) && !OF_EACH_BATCH.contains(api)) {
@@ -285,11 +301,15 @@ impl Planner<'_> {
         if name != "Produce" || self.count(Trigger::After(name, 1)) > 0 {
             all.push((format!("lose the response to {name}"), vec![at.on_messages("lose-response", name)]));
         }
-        if let Some(ApiErrors { retriable, fencing, .. }) = errors {
+        if let Some(ApiErrors { retriable, permanent, fencing }) = errors {
             let (kind, mut steps) = reject(retriable);
-            let outage = TimelineStep { duration: Some(self.outage_of(name)), ..steps[0].clone() };
+            let time = self.outage_of(name);
+            let outage = |error| vec![TimelineStep { duration: Some(time), ..at.reject(name, error) }];
             steps.extend((name == "Produce" && self.service().ordered).then(|| at.hold(name, OVERTAKE_MS)));
-            all.extend([(kind, steps), (format!("{} outage of {name}", self.outage_of(name)), vec![outage])]);
+            all.extend([(kind, steps), (format!("{time} outage of {name}"), outage(retriable))]);
+            // Only this exhausts the service's own retries, beyond which it may give a record up.
+            let without_acl = (format!("{time} outage by a missing ACL at {name}"), outage(permanent));
+            all.extend(DECISIVE.contains(&name).then_some(without_acl));
             all.extend(fencing.filter(|_| self.profile.joins_group || name == "EndTxn").map(reject));
         }
         all.push((format!("delay {name}"), vec![at.hold(name, DELAY_MS)]));

@@ -29,8 +29,8 @@ use std::{
 
 /// In a search without limits, only the kinds of fault that have not been tried start after this time.
 const FURTHER_RUNS_TIME: Duration = Duration::from_secs(150);
-/// The most time before its limit that a search keeps free for a run that stalls.
-const STALL_RESERVE: Duration = Duration::from_secs(50);
+/// The most time before its limit that a search keeps free for the last runs, which may wait for a client's timeouts.
+const LAST_RUNS_TIME: Duration = Duration::from_secs(120);
 const SEEDS: u64 = 20;
 /// How often a failed run is repeated to measure its rate.
 const REPEATS: usize = 4;
@@ -102,7 +102,7 @@ pub async fn run(
     on_event: &dyn Fn(SearchEvent<'_>),
 ) -> Result<(ServiceSearchReport, SearchEnding), BatchError> {
     let started_at = time::now();
-    let further = limits.time.map(|limit| limit - STALL_RESERVE.min(limit / 4));
+    let further = limits.time.map(|limit| limit - LAST_RUNS_TIME.min(limit / 3));
     let search = Search {
         options,
         on_event,
@@ -148,7 +148,7 @@ impl Search<'_> {
         let SearchOptions { aborts_input, outage, .. } = *self.options;
         let [planner, alone] = [&all, &alone].map(|(base, profile)| Planner { base, profile, aborts_input, outage });
         let (enumerated, seeds) = (planner.enumerate(&alone), limits.seeds.or(limits.time.is_none().then_some(SEEDS)));
-        self.report.borrow_mut().plan(&planner, &enumerated);
+        self.report.borrow_mut().plan(&planner, &enumerated, limits.seeds);
         self.notify(SearchEvent::Planned);
         let combinations = (limits.from..).take(seeds.map_or(usize::MAX, |seeds| seeds as usize));
         let combinations =
@@ -203,7 +203,7 @@ impl Search<'_> {
         self.notify(SearchEvent::Measured(&scenario, &summary, took));
         let mut alone = scenario.clone();
         alone.service_mut().into_iter().filter(|_| summary.profile.joins_group).for_each(|it| it.clients = 1);
-        let second = if alone == scenario { scenario.clone() } else { without_faults(&alone) };
+        let mut second = if alone == scenario { scenario.clone() } else { without_faults(&alone) };
         loop {
             let controls = [&second, &scenario].into_iter().take(self.jobs.get().unwrap_or(2));
             let mut controls = try_join_all(controls.map(|control| self.run_without_faults(control))).await?;
@@ -215,6 +215,11 @@ impl Search<'_> {
                 self.report.borrow_mut().runs.append(&mut controls);
                 return Ok(Some(Baseline { all: (scenario, summary.profile), alone }));
             };
+            // Each instance may have a task of its own.
+            if index == 0 && alone != scenario {
+                (alone, second) = (scenario.clone(), scenario.clone());
+                continue;
+            }
             if self.jobs.replace(Some(1)) == Some(1) {
                 let mut control = controls.swap_remove(index);
                 results::blame_difference(&mut control.done.outcome, &scenario);

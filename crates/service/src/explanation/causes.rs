@@ -63,7 +63,7 @@ impl Evidence<'_> {
     }
 
     /// Returns the starts and the rewinds in the partition of an input: the entry, its offset and the committed one.
-    fn seeks(&self, id: &str) -> impl Iterator<Item = (&Entry, i64, i64)> {
+    fn seeks(&self, id: &str) -> impl Iterator<Item = (&Entry, i64, Option<i64>)> {
         let own = self.journal.written.get(id).map(|input| input.tp());
         self.journal.entries.iter().filter_map(move |entry| match &entry.what {
             EntryKind::FetchesFrom { tp, offset, committed } if own.as_ref() == Some(tp) => {
@@ -74,9 +74,10 @@ impl Evidence<'_> {
     }
 
     /// Returns the start behind an input that was not committed, and the committed offset.
-    fn start_behind(&self, id: &str) -> Option<(&Entry, i64)> {
+    fn start_behind(&self, id: &str) -> Option<(&Entry, Option<i64>)> {
         let input = self.journal.written.get(id)?;
-        let mut skips = self.seeks(id).filter(|(_, offset, committed)| (*committed..*offset).contains(&input.offset));
+        let mut skips =
+            self.seeks(id).filter(|(_, offset, committed)| (committed.unwrap_or(0)..*offset).contains(&input.offset));
         let was_committed = |at| self.journal.commit_of(id).is_some_and(|commit| commit.at < at);
         skips.find(|(entry, ..)| !was_committed(entry.at)).map(|(entry, _, committed)| (entry, committed))
     }
@@ -121,18 +122,22 @@ impl Evidence<'_> {
     /// Explains the loss of an input that a process has jumped over.
     fn why_skipped(&self, id: &str) -> Option<Cause> {
         let ((start, committed), tp) = (self.start_behind(id)?, self.journal.written.get(id)?.tp());
-        let has_offset = committed > 0 || self.service.committed_offsets;
         let when = self.after_hit(start);
-        Some(match self.was_skipped_by_reset(id) {
-            true if has_offset => uncured(format!(
+        Some(match (self.was_skipped_by_reset(id), committed) {
+            (true, Some(committed)) => uncured(format!(
                 "The group had committed offset {committed} of {tp}, but the service asked for the end of the partition \
                  and started there.{when}"
             )),
-            true => cured(
+            (true, None) if self.service.committed_offsets => uncured(format!(
+                "The restarted service used a new group, which had no offset for {tp}, and so started at its end."
+            )),
+            (true, None) => cured(
                 format!("The group had no committed offset for {tp}, so the service started again at its end."),
                 "Set auto.offset.reset=earliest. If the group always has offsets, search with --committed-offsets.",
             ),
-            false => uncured(format!("The service resumed {tp} after {id}, although it had not finished that.{when}")),
+            (false, _) => {
+                uncured(format!("The service resumed {tp} after {id}, although it had not finished that.{when}"))
+            }
         })
     }
 
@@ -140,11 +145,15 @@ impl Evidence<'_> {
     fn why_write_was_lost(&self, id: &str) -> Option<Cause> {
         let Mismatch { topic, actual, .. } = self.comparison.lost.first()?;
         let is_there = |part: &Part| *part.tp.topic == **topic;
-        if self.has_sent(|it| matches!(it.kind, ExchangeKind::Write { acks: 0, .. }) && it.parts.iter().any(is_there)) {
+        let writes = || self.journal.writes_of(id).filter(|(.., part)| is_there(part));
+        let is_silent = |it: &Exchange| matches!(it.kind, ExchangeKind::Write { acks: 0, .. });
+        // A running process may have written it to a connection that was closed. One that has ended may never have sent it.
+        let has_gone_on = self.journal.commit_of(id).is_none_or(|commit| self.journal.is_alive(commit.process));
+        let may_be_sent = has_gone_on || writes().next().is_some();
+        if may_be_sent && self.has_sent(|it| is_silent(it) && it.parts.iter().any(is_there)) {
             let text = format!("The service writes with acks=0, so it could not learn that {id} was not stored.");
             return Some(cured(text, ACKS_ALL));
         }
-        let writes = || self.journal.writes_of(id).filter(|(.., part)| is_there(part));
         let (entry, exchange, part) = writes().next_back()?;
         let ExchangeKind::Write { acks, is_transactional, .. } = exchange.kind else { return None };
         let accepted = writes().filter(|(_, it, part)| it.has_accepted(part)).flat_map(|(.., part)| &part.ids);
@@ -232,12 +241,11 @@ impl Evidence<'_> {
         let again = format!("The service processed {id} again, because its progress was not saved");
         let never_reaches_end = self.journal.partitions.values().all(|it| it.end == 0 || it.committed() == it.end - 1);
         let own = self.journal.written.get(id).map_or(-1, |input| input.offset);
+        let rewinds = |(_, from, to): &(_, i64, Option<i64>)| (*from..to.unwrap_or(0)).contains(&own);
         let first = self.comparison.duplicated.first();
         if first.is_some_and(|first| first.expected == 0) {
             uncured(format!("The service has written an output for {id}, which it leaves out without faults."))
-        } else if let Some((entry, offset, committed)) =
-            self.seeks(id).find(|(_, from, to)| (*from..*to).contains(&own))
-        {
+        } else if let Some((entry, offset, Some(committed))) = self.seeks(id).find(rewinds) {
             let when = self.after_hit(entry);
             uncured(format!("The service went back to offset {offset}, below the committed offset {committed}.{when}"))
         } else if never_reaches_end && self.journal.entries.iter().any(|entry| self.commits_at(entry, id)) {

@@ -36,6 +36,7 @@ impl Evidence<'_> {
         let (input, twin) = (self.journal.written.get(id), self.write_with_same_sequence(id).map(|(entry, _)| entry));
         // The processes that have the record and have not committed it, and those that have it in an open transaction.
         let (mut holding, mut open) = (SortedSet::<Process>::new(), SortedSet::<Process>::new());
+        let mut has_listed_hit = false;
         all.filter(move |entry| {
             let exchange = match &entry.what {
                 EntryKind::Exchange(exchange) => exchange,
@@ -47,7 +48,8 @@ impl Evidence<'_> {
                 exchange.parts.iter().find(is_own).filter(|part| Some(part.offset) > input.map(|it| it.offset));
             let stops_at = self.commits_at(entry, id) && passes.is_none();
             let is_relevant = match exchange.kind {
-                _ if exchange.is_hit => true,
+                // Of an outage, the first request says enough.
+                _ if exchange.is_hit && !std::mem::replace(&mut has_listed_hit, true) => true,
                 ExchangeKind::Incidental => false,
                 // It is the trigger of a kill, or was held until one.
                 _ if exchange.fate == Fate::Held => true,
@@ -84,8 +86,8 @@ impl Evidence<'_> {
                 (Some("FAULT"), format!("{} of service {} {effect}", api.name, entry.process.instance))
             }
             EntryKind::FetchesFrom { tp, offset, committed } => {
-                let differs = *committed > 0 && committed != offset;
-                let committed = if differs { format!(", although {committed} is committed") } else { String::new() };
+                let other = committed.filter(|committed| committed != offset);
+                let committed = other.map_or(String::new(), |other| format!(", although {other} is committed"));
                 (None, format!("fetches {tp} from offset {offset}{committed}"))
             }
             EntryKind::Exchange(exchange) => (None, self.describe_exchange(exchange, id)),

@@ -21,9 +21,9 @@ impl Shared {
         if !self.service.committed_offsets || !FIRST_REQUESTS.contains(&api) || process.incarnation > 1 {
             return;
         }
-        let mut done = self.groups_with_offsets.lock().await;
+        let _turn = self.first_commit.lock().await;
         for group in groups {
-            if group.is_empty() || done.contains(group) {
+            if group.is_empty() || self.state.lock().journal.groups_with_offsets.contains(group) {
                 continue;
             }
             // The topics of a run start empty.
@@ -33,7 +33,7 @@ impl Shared {
             if let Err(error) = results.and_then(|all| all.into_values().collect::<Result<(), _>>()) {
                 self.update(|state| state.give_up(format!("the offsets of '{group}' cannot be committed: {error}")));
             }
-            done.insert(group.clone());
+            self.state.lock().journal.groups_with_offsets.insert(group.clone());
         }
     }
 }

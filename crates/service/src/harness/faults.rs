@@ -72,8 +72,8 @@ pub struct ArmedFault {
 }
 
 impl ArmedFault {
-    fn is_over(&self, state: &State) -> bool {
-        self.hit.is_some_and(|(process, first, _)| now() >= first + self.lasts || !state.journal.is_alive(process))
+    fn is_over(&self) -> bool {
+        self.hit.is_some_and(|(_, first, _)| now() >= first + self.lasts)
     }
 }
 
@@ -107,21 +107,22 @@ impl State {
         has_effect: &dyn Fn(When, &Effect, &Selection) -> bool,
     ) -> Option<Effect> {
         let applies = |it: &ArmedFault| {
-            !it.is_over(self) && it.filter.matches(message) && has_effect(it.when, &it.effect, &Selection::default())
+            !it.is_over() && it.filter.matches(message) && has_effect(it.when, &it.effect, &Selection::default())
         };
         let (at, index) = (now(), self.armed.iter().position(applies)?);
         let armed = &mut self.armed[index];
         let (process, first, _) = armed.hit.unwrap_or((message.process, at, at));
-        if armed.hit.replace((process, first, at)).is_none() {
-            let mut effect = "loses its response".to_owned();
-            if let Effect::Error(Rejection { code, .. }) = &armed.effect {
-                effect = format!("gets {}", code.name());
-                let is_permanent = !code.is_retriable() && ErrorClaim::of(*code) != ErrorClaim::MemberRemoved;
-                self.may_stop.extend((is_permanent || !armed.lasts.is_zero()).then_some(process));
-            }
-            self.journal.hit(at, process, (message.api, message.entry), effect);
-            self.journal.grace += armed.lasts;
+        let mut effect = "loses its response".to_owned();
+        if let Effect::Error(Rejection { code, .. }) = &armed.effect {
+            effect = format!("gets {}", code.name());
+            let is_permanent = !code.is_retriable() && ErrorClaim::of(*code) != ErrorClaim::MemberRemoved;
+            self.may_stop.extend((is_permanent || !armed.lasts.is_zero()).then_some(message.process));
         }
+        if armed.hit.replace((process, first, at)).is_none() {
+            self.journal.hit(at, process, (message.api, message.entry), effect);
+            self.journal.outage_ends_at = self.journal.outage_ends_at.max(at + armed.lasts);
+        }
+        message.entry.and_then(|entry| self.journal.exchange_mut(entry)).into_iter().for_each(|it| it.is_hit = true);
         self.journal.progress(at);
         Some(armed.effect.clone())
     }
@@ -133,14 +134,19 @@ impl State {
     }
 
     pub(super) fn is_in_outage(&self) -> bool {
-        self.armed.iter().any(|armed| armed.hit.is_some() && !armed.is_over(self))
+        self.armed.iter().any(|armed| armed.hit.is_some() && !armed.is_over())
     }
 
     /// Returns whether a process was still sending its writes in the last quarter of an outage, and has survived it.
     pub(super) fn has_outlasted_outage(&self) -> bool {
-        self.armed.iter().filter(|armed| armed.filter.api == api::PRODUCE).any(|ArmedFault { hit, lasts, .. }| {
-            hit.is_some_and(|(process, first, last)| last > first + *lasts * 3 / 4 && self.journal.is_alive(process))
-        })
+        let is_retriable = |it: &&ArmedFault| matches!(&it.effect, Effect::Error(error) if error.code.is_retriable());
+        self.armed.iter().filter(|armed| armed.filter.api == api::PRODUCE).filter(is_retriable).any(
+            |ArmedFault { hit, lasts, .. }| {
+                hit.is_some_and(|(process, first, last)| {
+                    last > first + *lasts * 3 / 4 && self.journal.is_alive(process)
+                })
+            },
+        )
     }
 }
 

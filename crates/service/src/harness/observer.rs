@@ -171,7 +171,11 @@ impl Shared {
 
     fn has_stalled(&self) -> bool {
         let timeout = self.stall_timeout();
-        let is_due = now().saturating_sub(self.state.lock().journal.progressed_at) >= timeout;
+        let since = {
+            let journal = &self.state.lock().journal;
+            journal.progressed_at.max(journal.outage_ends_at)
+        };
+        let is_due = now() >= since + timeout;
         is_due && !self.update(|state| self.restart_stopped(state))
     }
 

@@ -42,7 +42,7 @@ impl Shared {
     /// Returns why the state outside Kafka would hide a loss, before the service has started. A command may fail as
     /// long as there is no state.
     pub(super) async fn why_state_is_stale(&self) -> Option<String> {
-        let Workload { effects, check, output, setup, .. } = &self.service;
+        let Workload { effects, check, output, dead_letter, setup, .. } = &self.service;
         let reset = match setup.is_empty() {
             true => "reset its state with --setup, or keep that in $GREGOR_RUN_DIR",
             false => "let --setup reset its state",
@@ -52,7 +52,9 @@ impl Shared {
             let id = lines.lines().find_map(|line| self.effect(line).ids.into_iter().next())?;
             return Some(format!("--effects prints {id} before the service has started: {reset}"));
         }
-        if output.is_empty() && self.service.delivers != DeliverySemantics::AtMostOnce {
+        if output.iter().all(|topic| dead_letter.contains(topic))
+            && self.service.delivers != DeliverySemantics::AtMostOnce
+        {
             self.run_tool("check", check, self.input_as_json()).await.ok()?;
             return Some(format!(
                 "--check passes before the service has started, so it could show no loss: let it fail while an input is \

@@ -135,15 +135,15 @@ fn output_of_aborted_input_fails() {
 
 #[test]
 fn run_without_faults_waits_for_commits_and_for_outputs_that_look_filtered() {
-    assert_eq!(Fixture::new("").judge(&[1, 2, 3, 4]), (None, Some(PATIENCE)));
+    assert_eq!(Fixture::new("").judge(&[1, 2, 3, 4]), (None, Some(SETTLES_WITHIN)));
     assert_eq!(Fixture::new("").judge(&[]), (None, None));
-    assert_eq!(Fixture::new("").commit(4).judge(&[1, 2, 3]), (None, Some(PATIENCE)));
+    assert_eq!(Fixture::new("").commit(4).judge(&[1, 2, 3]), (None, Some(SETTLES_WITHIN)));
 }
 
 #[test]
 fn run_without_faults_takes_no_hang_for_a_filter_and_no_duplicate_for_fan_out() {
     assert_eq!(Fixture::new("").commit(2).judge(&[1, 2]), (None, None));
-    assert_eq!(Fixture::new("").commit(2).judge(&[1, 4]), (None, Some(PATIENCE)));
+    assert_eq!(Fixture::new("").commit(2).judge(&[1, 4]), (None, Some(SETTLES_WITHIN)));
     let fixture = Fixture::new("delivers = 'exactly-once'").deliver(&[4]).commit(4);
     let comparison = Comparison::new(&fixture.scenario, &fixture.journal, &observation(&[1, 2, 3, 4, 4]));
     assert_eq!(expected_outputs(&fixture.scenario, &comparison.counts)["out"], OutputCounts::Each(1));
@@ -185,7 +185,7 @@ fn commit_counts_only_for_its_own_group() {
 fn group_that_a_dead_process_has_made_up_does_not_hide_a_loss() {
     let mut fixture = Fixture::new(ONE_EACH).commit(2).commit_for("cache-1", 2);
     fixture.journal.start(Duration::ZERO, 1);
-    for group in ["worker", "cache-2"] {
+    for group in ["cache-2", "worker"] {
         let second = Process { incarnation: 2, ..FIRST };
         fixture.journal.commit(Duration::ZERO, second, group, &Part::new(tp(), Vec::new(), 4));
     }
@@ -195,10 +195,10 @@ fn group_that_a_dead_process_has_made_up_does_not_hide_a_loss() {
 #[test]
 fn run_waits_for_late_output_whenever_one_could_break_the_promise() {
     for (keys, seconds) in [
-        ("delivers = 'exactly-once'", 3),
-        ("no_retry_duplicates = true", 3),
-        ("ordered = true", 3),
-        ("check = ['x']", 3),
+        ("delivers = 'exactly-once'", 12),
+        ("no_retry_duplicates = true", 12),
+        ("ordered = true", 12),
+        ("check = ['x']", 12),
         ("delivers = 'exactly-once'\n[expect]\nsettles_within = '20s'", 20),
         ("[expect]\nsettles_within = '20s'", 20),
     ] {
@@ -213,7 +213,7 @@ fn run_without_faults_does_not_end_while_an_output_topic_is_empty() {
     fixture.scenario.service_mut().unwrap().output.push("audit".into());
     assert_eq!(fixture.judge(&[1, 2, 3, 4]).1, None);
     fixture.scenario.service_mut().unwrap().dead_letter.push("audit".into());
-    assert_eq!(fixture.judge(&[1, 2, 3, 4]).1, Some(PATIENCE));
+    assert_eq!(fixture.judge(&[1, 2, 3, 4]).1, Some(SETTLES_WITHIN));
 }
 
 #[test]
@@ -224,4 +224,12 @@ fn each_input_has_one_fate() {
         Comparison::new(&fixture.scenario, &fixture.journal, &observation).fates(&fixture.journal, &observation);
     let expected = [Fate::Processed, Fate::Lost, Fate::Filtered, Fate::Unread].map(|fate| (fate, 1));
     assert_eq!(fates, Tally { total: 4, fates: expected.into() });
+}
+
+#[test]
+fn fetch_of_a_process_that_has_not_asked_for_its_offsets_passes_nothing() {
+    let mut fixture = Fixture::new(ONE_EACH).commit(2);
+    fixture.journal.start(Duration::ZERO, 1);
+    fixture.journal.fetch(Duration::ZERO, Process { incarnation: 2, ..FIRST }, &tp(), 4);
+    assert_eq!(fixture.judge(&[1, 2]), (None, None));
 }

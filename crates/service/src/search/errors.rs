@@ -30,14 +30,14 @@ fn has_field(fields: &[Field], names: &[&str]) -> bool {
 pub fn errors_of(api: &Api, has_transactions: bool) -> Option<ApiErrors> {
     use ErrorCode::{
         ClusterAuthorizationFailed, CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupAuthorizationFailed,
-        LeaderNotAvailable, NotEnoughReplicas, NotLeaderOrFollower, ProducerFenced, RequestTimedOut,
-        TopicAuthorizationFailed, TransactionalIdAuthorizationFailed, UnknownMemberId,
+        LeaderNotAvailable, NotLeaderOrFollower, ProducerFenced, RequestTimedOut, TopicAuthorizationFailed,
+        TransactionalIdAuthorizationFailed, UnknownMemberId,
     };
     let has = |names| has_field(api.request.fields, names);
     let (retriable, permanent) = match api.key {
         api::API_VERSIONS | api::SASL_HANDSHAKE | api::SASL_AUTHENTICATE => return None,
         _ if !rejection::only_reads(api) && !rejection::can_withhold(api, false) => return None,
-        api::PRODUCE => (NotEnoughReplicas, TopicAuthorizationFailed),
+        api::PRODUCE => (NotLeaderOrFollower, TopicAuthorizationFailed),
         api::METADATA => (LeaderNotAvailable, TopicAuthorizationFailed),
         api::INIT_PRODUCER_ID if !has_transactions => (CoordinatorLoadInProgress, ClusterAuthorizationFailed),
         // The error of a coordinator failover. Clients retry fewer errors here than elsewhere (KAFKA-17267).

@@ -141,6 +141,8 @@ pub struct ServiceSearchReport {
     pub unfinished: SortedMap<usize, Option<String>>,
     /// Each kind of fault that the search must try, with its stage, and whether the service may give it no chance.
     kinds: SortedMap<String, (Stage, bool)>,
+    /// The number of combinations that the user has asked for.
+    seeds: usize,
     /// The APIs whose requests get faults.
     pub apis: Vec<String>,
     /// How long a run waits for a late output.
@@ -164,7 +166,8 @@ impl ServiceSearchReport {
         Self { name: name.to_owned(), title: scenario.title.clone(), ..Self::default() }
     }
 
-    pub(super) fn plan(&mut self, planner: &Planner<'_>, enumerated: &[Plan]) {
+    pub(super) fn plan(&mut self, planner: &Planner<'_>, enumerated: &[Plan], seeds: Option<u64>) {
+        self.seeds = seeds.unwrap_or(0) as usize;
         let kind = |plan: &Plan| Some((plan.kind.clone()?, (plan.stage, plan.may_not_fire)));
         self.kinds = enumerated.iter().filter_map(kind).collect();
         let apis = enumerated.iter().filter_map(|plan| plan.scenario.timeline[0].api.clone());
@@ -212,7 +215,10 @@ impl ServiceSearchReport {
     }
 
     fn lacks_request(&self, kind: &String) -> bool {
-        let has_waited = |run: &SearchedRun| run.kind.as_ref() == Some(kind) && !run.has_misfired;
+        let has_waited = |run: &SearchedRun| {
+            // One fault is armed, and the other is the kill.
+            run.kind.as_ref() == Some(kind) && !run.has_misfired && run.done.outcome.faults_injected() > 1
+        };
         self.kinds[kind].1 && !self.has_fired(kind) && self.runs.iter().any(has_waited)
     }
 
@@ -254,9 +260,21 @@ impl ServiceSearchReport {
         let untried = self.kinds.keys().filter(|kind| !self.has_fired(kind) && !self.lacks_request(kind));
         let why_not =
             |kind: &String| self.runs.iter().rfind(|run| run.kind.as_ref() == Some(kind))?.inconclusive.clone();
+        let combinations = self.runs.iter().filter(|run| run.stage == Some(Stage::Combinations)).count();
         let problem = match Vec::from_iter(untried)[..] {
+            [] if !self.kinds.is_empty() && !self.unfinished.is_empty() => {
+                format!(
+                    "{} not ended at the time limit: raise --for",
+                    counted_as(self.unfinished.len(), "run had", "runs had")
+                )
+            }
+            [] if ending == SearchEnding::TimeLimit && combinations < self.seeds && !self.kinds.is_empty() => {
+                format!("only {combinations} of the {} seeds have run: raise --for", self.seeds)
+            }
             [] if self.conclusive().count() > 0 => return Vec::new(),
-            [] if self.runs.len() < 2 => "the time ended during the runs without faults: raise --for".into(),
+            [] if ending == SearchEnding::TimeLimit => {
+                "the time ended during the runs without faults: raise --for".into()
+            }
             [] => "no fault has fired".into(),
             ref all @ [first, ..] => {
                 let count = counted_as(all.len(), "kind of fault was", "kinds of fault were");
@@ -288,7 +306,8 @@ mod tests {
         let kinds = [("kill".into(), (Stage::Process, false)), ("late".into(), (Stage::Requests, true))].into();
         let run = |(kind, has_fired): &(&str, bool)| {
             let summary = ServiceSummary { inconclusive: (!has_fired).then(String::new), ..ServiceSummary::default() };
-            let outcome = RunOutcome { service: Some(summary), ..RunOutcome::default() };
+            let outcome =
+                RunOutcome { service: Some(summary), faults: [(String::new(), 2)].into(), ..RunOutcome::default() };
             let done =
                 JobResult { job: SimJob { source: String::new(), seed: 0, mutant: None }, outcome, other_hash: None };
             SearchedRun::new(0, (Scenario::default(), Some(&plan(kind, false))), done, None, Duration::ZERO)

@@ -217,6 +217,7 @@ const PIPELINE: &str = r#"
 title = "A pipeline of two processes"
 duration = "60s"
 topic = [{ name = "in" }, { name = "out" }]
+expect = { settles_within = "3s" }
 timeline = [
   { at = "0s", fault = "hold-requests", api = "Produce", delay = "1m", until = "responses(OffsetCommit) >= 1" },
   { when = "responses(OffsetCommit) >= 1", fault = "client-kill", duration = "10ms" },

@@ -71,7 +71,7 @@ pub struct ServiceArgs {
     /// id, topic, partition, offset, key and value (a string)
     #[arg(long, value_name = "COMMAND", requires = "command")]
     check: Option<String>,
-    /// How long an output may follow the commit of its input (default: 3s, or twice the longest such time without
+    /// How long an output may follow the commit of its input (default: 12s, or twice the longest such time without
     /// faults). The service has stalled after this time without progress, or after 35s if that is longer
     #[arg(long, value_name = "TIME", requires = "command", value_parser = TimeSpan::parse)]
     settles_within: Option<TimeSpan>,
