@@ -19,8 +19,8 @@ pub struct ServiceSummary {
     pub profile: ServiceProfile,
     /// The number of outputs that carry each id, by topic, without those that redelivery has added.
     pub counts: SortedMap<String, SortedMap<String, u32>>,
-    /// The longest time by which an output has followed the commit of its input, in seconds.
-    pub lateness_seconds: f64,
+    /// How long a run must wait for its outputs and commits, by how far they were apart, in seconds.
+    pub wait_seconds: f64,
     /// Whether it was still retrying when an outage ended.
     pub has_outlasted_outage: bool,
     /// The time that the simulation has lost against the wall clock, in seconds.

@@ -214,7 +214,7 @@ pub const ALL: &[FaultSpec] = &[
     fault("hold-requests", Messages, "requests of one API leave a node or client late; with Fetch, a follower lags")
         .with(Delay, 1_000),
     internal("hold-answers", Messages, "responses of one API reach a node or client late").with(Delay, 1_000),
-    internal("late-requests", Messages, "some requests of one API arrive after their retry, by up to the delay")
+    internal("late-requests", Messages, "some requests of one API arrive after their retry, by up to the delay; a service's are held, and outlive its process")
         .with(Delay, 1_000),
     fault("client-pause", Client, "a client is paused and later resumes").with(Pick, 1),
     fault("client-kill", Client, "a client's host crashes, and a new process starts later").with(Pick, 1),

@@ -329,7 +329,6 @@ impl Scenario {
             _ if step.node.is_some() && !step.selects_service() => {
                 fail("node", "this fault targets the service: write node = \"service 1\", or remove it")
             }
-            "late-requests" => fail("fault", "a service's requests cannot arrive late: write 'hold-requests'"),
             "client-loss" | "client-exit" if service.clients == 1 => {
                 fail("fault", "no instance would be left: raise 'clients', or write 'client-kill'")
             }

@@ -116,7 +116,7 @@ impl Evidence<'_> {
         match breach {
             Breach::Lost | Breach::Check => format!(
                 "{text} The service had moved on, and then did nothing for {quiet} s. If it can take longer, raise \
-                 --settles-within."
+                 --settles-within, or in a file expect.settles_within."
             ),
             _ => text,
         }

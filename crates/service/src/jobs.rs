@@ -33,8 +33,7 @@ pub fn without_faults(scenario: &Scenario) -> Scenario {
 /// its own outputs and that run has others, the run fails.
 pub fn expect_outputs_of(scenario: &mut Scenario, measured: &mut RunOutcome) {
     let Some(summary) = measured.service.as_ref().filter(|_| measured.failure.is_none()) else { return };
-    // Twice as long, because a periodic job may have come early.
-    let window = TimeSpan::millis(1_000 * (2.0 * summary.lateness_seconds).ceil() as u64);
+    let window = TimeSpan::millis(1_000 * summary.wait_seconds.ceil() as u64);
     if window.0 > scenario.expect.settles_within.map_or(oracle::SETTLES_WITHIN, |stated| stated.0) {
         scenario.expect.settles_within = Some(window);
     }

@@ -21,7 +21,7 @@ const ASSIGNMENT_WAIT: Duration = Duration::from_secs(2);
 /// How long the timeline waits for an instance without partitions. A cooperative rebalance takes two heartbeats.
 const FIRST_ASSIGNMENT_WAIT: Duration = Duration::from_secs(8);
 /// Each sample reads the whole journal.
-const LATENESS_SAMPLES: usize = 100;
+const WAIT_SAMPLES: usize = 100;
 
 /// One start of an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,7 +108,7 @@ pub struct Part {
     pub tp: PartitionName,
     /// The ids in its records.
     pub ids: Vec<String>,
-    /// The offset to commit, or the one after the fetched records.
+    /// The offset to commit, or the one after the fetched or the accepted records.
     pub offset: i64,
     pub error: Option<ErrorCode>,
     /// What a broker recognizes the retry of an idempotent write by.
@@ -215,6 +215,8 @@ pub struct Journal {
     pub aborted: SortedSet<String>,
     pub written: SortedMap<String, WrittenInput>,
     pub partitions: SortedMap<PartitionName, PartitionProgress>,
+    /// The other partitions that the service reads in a group, with the offset that it has last sent to commit.
+    pub relays: SortedMap<PartitionName, i64>,
     pub instances: SortedMap<usize, InstanceStatus>,
     /// When the service has first received each input, and how often.
     pub deliveries: SortedMap<String, (Duration, u32)>,
@@ -380,7 +382,10 @@ impl Journal {
     /// Records that a process reads a partition for a group. Once it uses as many groups as its predecessor, they replace
     /// those, because a service may make up a group at each start.
     pub fn use_group(&mut self, process: Process, group: &str, tp: &PartitionName) {
-        let Some(PartitionProgress { groups, groups_max, .. }) = self.partitions.get_mut(tp) else { return };
+        let Some(PartitionProgress { groups, groups_max, .. }) = self.partitions.get_mut(tp) else {
+            self.relays.entry(tp.clone()).or_default();
+            return;
+        };
         groups.entry(group.to_owned()).or_insert((0, process)).1 = process;
         let own = groups.values().filter(|(_, user)| *user == process).count();
         if own >= *groups_max {
@@ -482,16 +487,31 @@ impl Journal {
         self.exchanges().find(|(_, it)| commits(it) && it.parts.iter().any(passes)).map(|(entry, _)| entry)
     }
 
-    /// Returns the longest time by which an output or an effect has followed the commit of its input.
-    pub fn lateness(&self, outputs: &[String]) -> Duration {
+    /// Returns how long a run must wait, by how far the outputs and the commits of this one are apart. The margin is
+    /// larger for a late output, because a periodic job may have come early, and nothing else shows that it is due.
+    pub fn wait_needed(&self, outputs: &[String]) -> Duration {
         let of_input = |id: &String| {
             let mut writes = self.writes_of(id).filter(|(.., part)| outputs.iter().any(|it| **it == *part.tp.topic));
-            Some(writes.next_back()?.0.at.saturating_sub(self.commit_of(id)?.at))
+            let written_at = writes.next_back().map(|(entry, ..)| entry.at).or(Some(self.deliveries.get(id)?.0))?;
+            let committed_at = self.commit_of(id)?.at;
+            Some((2 * written_at.saturating_sub(committed_at)).max(committed_at.saturating_sub(written_at) * 5 / 4))
         };
         let last_commit = self.ids.last().and_then(|id| self.commit_of(id));
-        let of_effects = self.effects_changed_at.zip(last_commit).map(|(at, commit)| at.saturating_sub(commit.at));
-        let sample = self.ids.iter().step_by(self.ids.len() / LATENESS_SAMPLES + 1);
+        let of_effects = self.effects_changed_at.zip(last_commit).map(|(at, commit)| 2 * at.saturating_sub(commit.at));
+        let sample = self.ids.iter().step_by(self.ids.len() / WAIT_SAMPLES + 1);
         sample.filter_map(of_input).chain(of_effects).max().unwrap_or_default()
+    }
+
+    /// Returns whether the service uses a group, and has not committed yet.
+    pub fn awaits_first_commit(&self) -> bool {
+        self.partitions.values().any(|partition| !partition.groups.is_empty()) && !self.has_committed()
+    }
+
+    /// Returns whether an input waits in a topic that the service both writes and reads, such as one for retries.
+    pub fn is_relayed(&self, id: &str) -> bool {
+        self.writes_of(id).any(|(_, exchange, part)| {
+            exchange.has_accepted(part) && self.relays.get(&part.tp).is_some_and(|committed| *committed < part.offset)
+        })
     }
 
     /// Returns how long a running process may wait before it retries the write of an id: twice its last pause.

@@ -119,7 +119,7 @@ impl fmt::Display for Obstacle {
             Self::UnknownTopic(name) => write!(
                 f,
                 "it asked for the topic '{name}', which does not exist: write --output-topic {name}, or --input-topic \
-                 if it reads it"
+                 if it only reads it, or --topic if it does both"
             ),
         }
     }
@@ -179,11 +179,11 @@ impl Obstacles {
     }
 }
 
-/// Returns the topics outside the scenario to which the service has written ids, except those of Kafka Streams.
+/// Returns the topics outside the scenario to which the service has written ids, except those that it reads itself.
 fn unjudged_topics(scenario: &Scenario, journal: &Journal) -> SortedSet<String> {
     let writes = journal.exchanges().filter(|(_, exchange)| exchange.api.key == api::PRODUCE);
     let topics: SortedSet<&str> = writes.flat_map(|(_, it)| &it.parts).map(|part| &*part.tp.topic).collect();
-    let is_internal = |name: &str| name.ends_with("-changelog") || name.ends_with("-repartition");
+    let is_internal = |name: &str| name.ends_with("-changelog") || journal.relays.keys().any(|tp| *tp.topic == *name);
     topics.into_iter().filter(|name| scenario.topic(name).is_none() && !is_internal(name)).map(str::to_owned).collect()
 }
 

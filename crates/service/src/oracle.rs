@@ -20,6 +20,8 @@ pub const QUIET_MIN: Duration = Duration::from_millis(250);
 pub const SETTLES_WITHIN: Duration = Duration::from_secs(12);
 /// Longer than the default `commit.interval.ms` of Kafka Streams.
 const STALL_TIMEOUT: Duration = Duration::from_secs(35);
+/// How long a run without faults waits for the first commit of a group. A service may commit once a minute.
+const FIRST_COMMIT_WAIT: Duration = Duration::from_secs(70);
 /// A request that has waited this long is no ordinary long poll.
 pub const OVERDUE_AFTER: Duration = Duration::from_secs(10);
 /// librdkafka's default `socket.timeout.ms`, twice the Java client's `request.timeout.ms`. Only this ends a request to a
@@ -150,7 +152,12 @@ pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
 pub fn stall_timeout(scenario: &Scenario, journal: &Journal) -> Duration {
     let waits = scenario.service().is_some_and(|service| service.waits_for_timeouts);
     let limit = STALL_TIMEOUT.max(scenario.expect.settles_within.unwrap_or_default().0) + journal.grace;
-    let timeouts = [(waits, TIMEOUTS_OF_DEAD_PROCESS), (journal.had_overdue_request, CLIENT_REQUEST_TIMEOUT)];
+    let awaits_commit = journal.awaits_first_commit() && scenario.service().is_some_and(|it| it.expected.is_none());
+    let timeouts = [
+        (awaits_commit, FIRST_COMMIT_WAIT - STALL_TIMEOUT),
+        (waits, TIMEOUTS_OF_DEAD_PROCESS),
+        (journal.had_overdue_request, CLIENT_REQUEST_TIMEOUT),
+    ];
     limit + timeouts.into_iter().filter_map(|(applies, timeout)| applies.then_some(timeout)).sum::<Duration>()
 }
 
@@ -201,7 +208,7 @@ impl Comparison {
             let [expected, actual] = [&expected, &actual].map(|counts| counts.get(id).copied().unwrap_or(0));
             let mismatch = Mismatch { id: id.clone(), topic: topic.clone(), expected, actual };
             let allowed = expected.max(service.dead_letter.contains(topic).into());
-            if actual < expected && journal.has_passed(id) && !is_partial {
+            if actual < expected && journal.has_passed(id) && !is_partial && !journal.is_relayed(id) {
                 self.lost.push(mismatch);
             } else if actual < expected {
                 self.unprocessed.push(mismatch);
@@ -214,6 +221,14 @@ impl Comparison {
     }
 
     fn find_diverted(&mut self, dead_letter: &[String], expected: &SortedMap<String, OutputCounts>) {
+        // What has failed without faults may succeed at a second attempt.
+        let is_owed = |it: &Mismatch| {
+            let has_other =
+                self.counts.iter().any(|(topic, all)| !dead_letter.contains(topic) && all.contains_key(&it.id));
+            !(dead_letter.contains(&it.topic) && has_other)
+        };
+        self.lost.retain(is_owed);
+        self.unprocessed.retain(is_owed);
         let is_diverted = |Mismatch { id, .. }: &mut Mismatch| {
             let has_it = |topic: &&String| self.counts[*topic].contains_key(id);
             dead_letter.iter().filter(has_it).any(|topic| expected[topic].of(id) == 0)
@@ -327,7 +342,7 @@ impl Comparison {
         let is_incomplete = observation.is_partial
             || !self.unprocessed.is_empty()
             || (has_tool_failed && !journal.has_passed_all())
-            || (is_measuring && self.empty_output(service).is_some());
+            || (is_measuring && (self.empty_output(service).is_some() || journal.awaits_first_commit()));
         if is_incomplete {
             None
         } else if is_measuring {

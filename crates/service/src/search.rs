@@ -23,8 +23,10 @@ const ORDINALS: [u64; 3] = [2, 1, 3];
 const DOWNTIME_MS: u64 = 100;
 /// Longer than the default `heartbeat.interval.ms`, by which the other members learn of a rebalance, and the rebalance.
 const REBALANCE_MS: u64 = 5_000;
-/// Longer than the default `auto.commit.interval.ms`, and than the `commit.interval.ms` of Kafka Streams.
-const COMMIT_INTERVALS_MS: [u64; 2] = [6_500, 32_000];
+/// Longer than the default `auto.commit.interval.ms`.
+const COMMIT_INTERVAL_MS: u64 = 6_500;
+/// The least time that a timeline has beyond its longest fault, and the longest that a late request waits for a restart.
+const TIMELINE_MS: u64 = 64_000;
 /// Long enough for the producer to send further requests.
 const OVERTAKE_MS: u64 = 400;
 /// Longer than a poll waits, and shorter than any default request timeout.
@@ -167,7 +169,8 @@ impl Planner<'_> {
 
     fn with_timeline(&self, timeline: Vec<TimelineStep>) -> Scenario {
         let longest = timeline.iter().filter_map(|step| step.duration).max().unwrap_or_default();
-        let duration = self.base.duration.max(TimeSpan(TimeSpan::millis(COMMIT_INTERVALS_MS[1]).0 + longest.0));
+        let waits = 2 * self.base.expect.settles_within.unwrap_or_default().0;
+        let duration = self.base.duration.max(TimeSpan(TimeSpan::millis(TIMELINE_MS).0 + longest.0 + waits));
         Scenario { timeline, duration, generated: None, ..self.base.clone() }
     }
 
@@ -206,6 +209,13 @@ impl Planner<'_> {
         if let Some(at) = self.trigger(Trigger::Before, "Produce", round).or(fetch) {
             add("SIGTERM", at, at.step("client-restart", Some(DOWNTIME_MS)));
         }
+        if let Some(at) = self.trigger(Trigger::Before, "Produce", round) {
+            // It arrives once the next process has begun to write, too late for any look at the output.
+            let (delay, until) = (TimeSpan::millis(TIMELINE_MS).to_string(), "requests(Produce) changes".to_owned());
+            let late =
+                TimelineStep { delay: Some(delay), until: Some(until), ..at.on_messages("late-requests", "Produce") };
+            all.push(self.plan(Stage::Process, "kill, and deliver late its Produce".into(), at, [late, at.kill()]));
+        }
         all
     }
 
@@ -220,15 +230,17 @@ impl Planner<'_> {
     fn holds_until_commit(&self) -> Vec<Plan> {
         let of_topics = self.several_outputs().map(|topic| (1, 0, Some(topic)));
         let all = [(1, 0, None), (2, self.profile.commits_before_second_produce, None)].into_iter().chain(of_topics);
-        let commits_rarely = !self.uses("OffsetCommit") && !self.uses("EndTxn");
+        let interval_ms =
+            COMMIT_INTERVAL_MS.max(self.base.expect.settles_within.unwrap_or_default().0.as_millis() as u64);
         let plan = |(nth, commits, topic): (u64, u64, Option<&String>)| {
             let commit = Trigger::After("OffsetCommit", commits + 1);
-            let hold =
-                Trigger::Before("Produce", nth).hold("Produce", COMMIT_INTERVALS_MS[usize::from(commits_rarely)]);
+            let hold = Trigger::Before("Produce", nth).hold("Produce", interval_ms);
             let hold = TimelineStep { until: Some(commit.condition()), topic: topic.cloned(), ..hold };
             let which = topic.map_or(nth.to_string(), |topic| format!("to {topic}"));
             let name = format!("hold Produce {which} until a commit, then kill");
-            Plan { name: name.clone(), ..self.plan(Stage::Process, name, commit, [hold, commit.kill()]) }
+            // A service that commits before it writes gives the hold no chance.
+            let steps = if self.uses("OffsetCommit") { [commit.kill(), hold] } else { [hold, commit.kill()] };
+            Plan { name: name.clone(), ..self.plan(Stage::Process, name, commit, steps) }
         };
         // Automatic commits may be on although a run has seen none, even beside transactions.
         let may_commit = self.uses("OffsetCommit") || self.profile.joins_group;

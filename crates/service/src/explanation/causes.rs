@@ -16,7 +16,7 @@ pub struct Cause {
 }
 
 const ACKS_ALL: &str = "Write with acks=all.";
-const IDEMPOTENCE: &str = "Set enable.idempotence=true.";
+const IDEMPOTENCE: &str = "Set enable.idempotence=true, and leave retries to the producer.";
 const CHECK_SENDS: &str = "Check the result of every send, and after a failure retry or exit before you commit.";
 
 fn cured(text: String, cure: &'static str) -> Cause {
@@ -229,7 +229,7 @@ impl Evidence<'_> {
 
     fn why_retried(&self, id: &str) -> Cause {
         if self.is_written_without_idempotence(id) && self.has_write_failed(id) {
-            let text = format!("The producer retried a write of {id} that had succeeded, and is not idempotent.");
+            let text = format!("A write of {id} that had succeeded was retried, and the producer is not idempotent.");
             return cured(text, IDEMPOTENCE);
         }
         uncured(format!("The service itself processed {id} again, although the first attempt had taken effect."))

@@ -28,7 +28,10 @@ use runtime::{
     sync::{Lock, Shutdown, mpsc},
     task, time,
 };
-use std::sync::{Arc, OnceLock};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 /// A connection that the host has accepted.
 pub struct Accepted {
@@ -66,7 +69,10 @@ pub async fn serve(shared: Arc<Shared>, instance: usize) {
             .await;
         task::spawn(
             "proxy-connection",
-            proxy_one(ServiceConnection { shared: shared.clone(), process, severed }, accepted),
+            proxy_one(
+                ServiceConnection { shared: shared.clone(), process, severed, outlives_process: false.into() },
+                accepted,
+            ),
         );
     }
 }
@@ -82,8 +88,14 @@ async fn proxy_one(own: ServiceConnection, Accepted { connection, instance, brok
             proxy::forward(&own, (Requests(requests), Responses(&own.shared, connection)), stream).await;
         }
     };
+    let severed = async {
+        own.severed.requested().await;
+        if own.outlives_process.load(Relaxed) {
+            std::future::pending().await
+        }
+    };
     runtime::select! {
-        () = own.severed.requested() => {}
+        () = severed => {}
         () = Box::pin(forwarding) => {}
     }
     own.shared.command(HostCommand::Close { connection });
@@ -94,6 +106,8 @@ struct ServiceConnection {
     process: Process,
     /// Requested when the process is dead. What it has left in the proxy is then lost.
     severed: Shutdown,
+    /// Whether its requests are on their way, and so arrive even then.
+    outlives_process: AtomicBool,
 }
 
 struct Note {
@@ -135,7 +149,8 @@ impl ServiceConnection {
             }
         }
         let hold = shared.state.lock().meet_hold(direction, key);
-        if let Some((fault, delay)) = hold {
+        if let Some((fault, delay, outlives_process)) = hold {
+            self.outlives_process.fetch_or(outlives_process, Relaxed);
             let ended = shared
                 .until(|state| state.holds.iter().all(|hold| hold.fault != fault || hold.has_ended).then_some(()));
             time::timeout(delay, ended).await.ok();

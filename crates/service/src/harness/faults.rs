@@ -54,6 +54,8 @@ pub struct Hold {
     filter: MessageFilter,
     direction: Direction,
     delay: Duration,
+    /// Whether a request reaches the broker although its process has ended, as one that has left the host does.
+    outlives_process: bool,
     has_fired: bool,
 }
 
@@ -78,14 +80,14 @@ impl ArmedFault {
 }
 
 impl State {
-    /// Returns the fault that delays a message, and the delay.
-    pub(super) fn meet_hold(&mut self, direction: Direction, message: &MessageKey) -> Option<(usize, Duration)> {
+    /// Returns the fault that delays a message, the delay, and whether the message outlives its process.
+    pub(super) fn meet_hold(&mut self, direction: Direction, message: &MessageKey) -> Option<(usize, Duration, bool)> {
         let applies = |hold: &&mut Hold| !hold.has_ended && hold.direction == direction && hold.filter.matches(message);
         let hold = self.holds.iter_mut().filter(applies).max_by_key(|hold| hold.delay)?;
         if !std::mem::replace(&mut hold.has_fired, true) {
             self.journal.hit(now(), message.process, (message.api, message.entry), "is delayed".into());
         }
-        Some((hold.fault, hold.delay))
+        Some((hold.fault, hold.delay, hold.outlives_process))
     }
 
     /// Returns what the error that a request is about to get says of the cluster, unless that has been made true.
@@ -272,14 +274,22 @@ fn inject_message_fault(
             })
         }
         name => {
-            let (direction, messages) = if name == "hold-requests" {
+            let (direction, messages) = if name != "hold-answers" {
                 (Direction::Request, "requests")
             } else {
                 (Direction::Response, "responses")
             };
             let (fault, delay) = (state.last_fault, TimeSpan::millis(step.amount().unwrap_or_default().unsigned_abs()));
-            let hold =
-                Hold { fault, has_ended: false, step: index, filter, direction, delay: delay.0, has_fired: false };
+            let hold = Hold {
+                fault,
+                has_ended: false,
+                step: index,
+                filter,
+                direction,
+                delay: delay.0,
+                outlives_process: name == "late-requests",
+                has_fired: false,
+            };
             state.holds.push(hold);
             Ok(format!("hold the {} {messages} of {whose} for up to {delay}", api.name))
         }

@@ -165,7 +165,10 @@ impl Shared {
     fn stall_timeout(&self) -> Duration {
         let State { requests, journal, .. } = &mut *self.state.lock();
         let oldest = requests.iter().find(|(_, request)| request.strong_count() > 0);
-        journal.had_overdue_request |= oldest.is_some_and(|(sent_at, _)| now() >= *sent_at + oracle::OVERDUE_AFTER);
+        if oldest.is_some_and(|(sent_at, _)| now() >= *sent_at + oracle::OVERDUE_AFTER) {
+            // The service is not quiet: it does more once the request has timed out.
+            (journal.had_overdue_request, journal.active_at) = (true, now());
+        }
         oracle::stall_timeout(&self.scenario, journal)
     }
 
@@ -236,7 +239,7 @@ impl Shared {
                 explanation: paragraphs,
                 warnings: if breach.is_none() { self.warnings(&evidence) } else { Vec::new() },
                 profile: state.traffic.profile(journal),
-                lateness_seconds: journal.lateness(&self.service.output).as_secs_f64(),
+                wait_seconds: journal.wait_needed(&self.service.output).as_secs_f64(),
                 has_outlasted_outage: state.has_outlasted_outage(),
                 counts: comparison.counts,
                 ..ServiceSummary::default()
@@ -284,10 +287,7 @@ impl Shared {
         let (retried, diverted, ordered) =
             (inputs_in(&comparison.retried), inputs_in(&comparison.diverted), self.service.ordered);
         let all = [
-            (
-                retried > 0,
-                format!("{} duplicated without redelivery, which idempotence would prevent", records(retried)),
-            ),
+            (retried > 0, format!("{} duplicated without redelivery", records(retried))),
             (diverted > 0, format!("{} written to a dead-letter topic instead of the usual one", records(diverted))),
             (
                 doubtful > 0,

@@ -193,6 +193,9 @@ impl Traffic {
             api::OFFSET_COMMIT | api::TXN_OFFSET_COMMIT => {
                 let generation = number(body, &["generation_id", "generation_id_or_member_epoch"]);
                 let parts = request.input_parts(journal, "committed_offset");
+                for (tp, partition) in request.partitions().filter(|(tp, _)| !journal.partitions.contains_key(tp)) {
+                    journal.relays.insert(tp, number(partition, &["committed_offset"]).unwrap_or(0));
+                }
                 let group = note.group.as_deref().unwrap_or_default();
                 let is_news = parts.iter().any(|part| part.offset != journal.partitions[&part.tp].committed_by(group));
                 is_news.then_some((ExchangeKind::Offsets { is_fenced: generation >= Some(0) }, parts))
@@ -239,18 +242,20 @@ impl Traffic {
             if journal.partitions.is_empty() && !self.is_output(&tp) {
                 continue;
             }
-            let (mut ids, mut sequence) = (Vec::new(), None);
+            let (mut ids, mut sequence, mut count) = (Vec::new(), None, 0);
             for (header, records) in batches(partition) {
                 let own = (header.producer_id, header.producer_epoch, header.base_sequence);
                 sequence = sequence.or(header.has_producer_id().then_some(own));
+                count += i64::from(header.record_count);
                 first.get_or_insert(header);
                 let ids_of = |it: &Record| journal.ids_in(it.key.as_deref(), it.value.as_deref(), &it.headers);
                 ids.extend(records.iter().flat_map(ids_of));
             }
-            parts.extend((!ids.is_empty()).then_some(Part { sequence, ..Part::new(tp, ids, 0) }));
+            parts.extend((!ids.is_empty()).then_some(Part { sequence, ..Part::new(tp, ids, count) }));
         }
         // A status record may repeat an id for ever.
-        let is_work = journal.produce(request.at, &parts) || parts.iter().any(|part| self.is_output(&part.tp));
+        let is_work = journal.produce(request.at, &parts)
+            || parts.iter().any(|part| self.is_output(&part.tp) || journal.relays.contains_key(&part.tp));
         let (acks, header) = (number(request.body, &["acks"])?, first.filter(|_| is_work)?);
         let (is_idempotent, is_transactional) = (header.has_producer_id(), header.is_transactional());
         Some((ExchangeKind::Write { acks, is_idempotent, is_transactional }, parts))
@@ -290,11 +295,10 @@ impl Traffic {
         (exchange.fate, exchange.error) = (Fate::Answered, error);
         for (tp, partition) in response.partitions() {
             let code = number(partition, &["error_code"]).map(|code| ErrorCode::from_wire(code as i16));
-            exchange
-                .parts
-                .iter_mut()
-                .filter(|part| part.tp == tp)
-                .for_each(|part| part.error = code.filter(|it| !it.is_none()));
+            for part in exchange.parts.iter_mut().filter(|part| part.tp == tp) {
+                part.error = code.filter(|it| !it.is_none());
+                part.offset += number(partition, &["base_offset"]).unwrap_or(0);
+            }
         }
         let group = note.group.clone().unwrap_or_default();
         let accepted = exchange.parts.iter().filter(|part| part.error.is_none());

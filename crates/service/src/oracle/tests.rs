@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     input::id,
-    journal::{Part, Process, WrittenInput},
+    journal::{EntryKind, Exchange, ExchangeKind, Part, Process, WrittenInput},
 };
 use client::{PartitionIndex, PartitionName};
 
@@ -136,6 +136,7 @@ fn output_of_aborted_input_fails() {
 #[test]
 fn run_without_faults_waits_for_commits_and_for_outputs_that_look_filtered() {
     assert_eq!(Fixture::new("").judge(&[1, 2, 3, 4]), (None, Some(SETTLES_WITHIN)));
+    assert_eq!(Fixture::new("").commit(0).judge(&[1, 2, 3, 4]), (None, None));
     assert_eq!(Fixture::new("").judge(&[]), (None, None));
     assert_eq!(Fixture::new("").commit(4).judge(&[1, 2, 3]), (None, Some(SETTLES_WITHIN)));
 }
@@ -232,4 +233,21 @@ fn fetch_of_a_process_that_has_not_asked_for_its_offsets_passes_nothing() {
     fixture.journal.start(Duration::ZERO, 1);
     fixture.journal.fetch(Duration::ZERO, Process { incarnation: 2, ..FIRST }, &tp(), 4);
     assert_eq!(fixture.judge(&[1, 2]), (None, None));
+}
+
+#[test]
+fn input_is_not_lost_while_it_waits_in_a_topic_that_the_service_reads() {
+    let (mut fixture, retry) = (Fixture::new(ONE_EACH).commit(4), PartitionName::new("retry", PartitionIndex(0)));
+    let kind = ExchangeKind::Write { acks: -1, is_idempotent: true, is_transactional: false };
+    let write = Exchange::new(
+        protocol::api::find(protocol::api::PRODUCE).unwrap(),
+        kind,
+        vec![Part::new(retry.clone(), vec![id(3)], 1)],
+    );
+    let write = Exchange { fate: crate::journal::Fate::Delivered, ..write };
+    fixture.journal.add(Duration::ZERO, FIRST, EntryKind::Exchange(write));
+    for (committed, breach) in [(0, None), (1, Some(Breach::Lost))] {
+        fixture.journal.relays.insert(retry.clone(), committed);
+        assert_eq!(fixture.judge(&[1, 2, 4]).0, breach);
+    }
 }

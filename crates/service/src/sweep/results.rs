@@ -182,6 +182,10 @@ impl ServiceSearchReport {
                 planner.profile.reads_uncommitted && !planner.tries_aborted_input(),
                 "aborted input, which its read_uncommitted consumer would receive (--aborted-input)",
             ),
+            (
+                planner.profile.joins_group && !planner.profile.apis.iter().any(|api| api.ends_with("OffsetCommit")),
+                "faults at commits, of which there were none for 70 s (--settles-within, if they are rarer)",
+            ),
             (planner.base.cluster.brokers < 3, "faults of the cluster, which need three brokers"),
             (
                 sees_no_state,

@@ -26,10 +26,13 @@ pub struct ServiceArgs {
     /// Topic that the service writes; gregor searches its committed records for the ids of the input (repeatable)
     #[arg(long, value_name = "TOPIC", requires = "command")]
     output_topic: Vec<String>,
-    /// Topic for the records that the service cannot process. It may stay empty, and a record in it is not lost
-    /// (repeatable)
+    /// Topic for the records that the service cannot process. It may stay empty, and a record that a fault sends
+    /// there is not lost (repeatable)
     #[arg(long, value_name = "TOPIC", requires = "command")]
     dead_letter_topic: Vec<String>,
+    /// Further topic to create, which the service both writes and reads, such as one for retries (repeatable)
+    #[arg(long, value_name = "TOPIC", requires = "command")]
+    topic: Vec<String>,
     /// What the service promises: at-least-once (the default), at-most-once or exactly-once
     #[arg(long, value_name = "PROMISE", requires = "command", value_parser = promise)]
     delivers: Option<DeliverySemantics>,
@@ -193,7 +196,13 @@ impl ServiceArgs {
         let scenario = Scenario {
             title,
             duration: TimeSpan::millis(DURATION_MS),
-            topics: self.input_topic.iter().chain(&output).map(|name| TopicSpec::new(name, partitions)).collect(),
+            topics: self
+                .input_topic
+                .iter()
+                .chain(&output)
+                .chain(&self.topic)
+                .map(|name| TopicSpec::new(name, partitions))
+                .collect(),
             workloads,
             expect: Expect { settles_within: self.settles_within, ..Expect::default() },
             ..Scenario::default()

@@ -106,6 +106,8 @@ fn grounds(search: &ServiceSearchReport, ending: SearchEnding) -> String {
             search.outage.as_secs()
         )
     }));
+    let further = "the same faults at further requests, and further combinations (--for 20m)";
+    left_out.extend((ending == SearchEnding::TimeLimit).then(|| further.into()));
     if let all @ [first, ..] = &search.without_request()[..] {
         let count = counted(all.len(), "fault");
         left_out.push(format!("{count} of requests that it did not send again, such as '{first}'"));
@@ -116,7 +118,6 @@ fn grounds(search: &ServiceSearchReport, ending: SearchEnding) -> String {
         (inconclusive > 0, format!("Inconclusive: {}.", counted(inconclusive, "run"))),
         (!search.unfinished.is_empty(), format!("Cut off: {}.", counted(search.unfinished.len(), "run"))),
         (ending == SearchEnding::Failed, "The search stopped at this failure; --keep-going goes on.".into()),
-        (ending == SearchEnding::TimeLimit, "With a longer --for, the search tries more.".into()),
         (!left_out.is_empty(), format!("Not tried: {}.", left_out.join("; "))),
     ];
     Vec::from_iter(all.into_iter().filter_map(|(applies, sentence)| applies.then_some(sentence))).join(" ")
