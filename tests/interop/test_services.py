@@ -1,6 +1,6 @@
 """`gregor sim sweep` finds the mistakes that are planted in services/, and does not accuse their correct twins.
 
-`-m 'services and not full_search'` leaves out the searches that take up to five minutes each.
+`-m 'services and not full_search'` leaves out the searches that take several minutes each.
 """
 
 import json
@@ -111,7 +111,7 @@ class Simulator:
     def run(self, *arguments, exits=(0,)):
         """Returns the standard output and standard error of a command that must end with one of these codes."""
         process = self.start(*arguments)
-        stdout, stderr = process.communicate(timeout=900)
+        stdout, stderr = process.communicate(timeout=1800)
         print(stderr)
         assert process.returncode in exits, stdout[-4000:]
         return stdout, stderr

@@ -34,5 +34,4 @@ pub use gateway::Recording;
 pub use harness::Harness;
 pub use host::{Host, HostLink};
 pub use input::is_made_up;
-pub use oracle::SETTLES_WITHIN;
 pub use run::{attach_output, keep_output, replay, run_live, with_short_waits};

@@ -25,13 +25,10 @@ use proxy::{
 };
 use runtime::{
     net::Stream,
-    sync::{Lock, Shutdown, mpsc},
+    sync::{Lock, Shutdown, mpsc, watch},
     task, time,
 };
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::sync::{Arc, OnceLock};
 
 /// A connection that the host has accepted.
 pub struct Accepted {
@@ -70,7 +67,7 @@ pub async fn serve(shared: Arc<Shared>, instance: usize) {
         task::spawn(
             "proxy-connection",
             proxy_one(
-                ServiceConnection { shared: shared.clone(), process, severed, outlives_process: false.into() },
+                ServiceConnection { shared: shared.clone(), process, severed, waiting: watch::channel(None).0 },
                 accepted,
             ),
         );
@@ -90,7 +87,8 @@ async fn proxy_one(own: ServiceConnection, Accepted { connection, instance, brok
     };
     let severed = async {
         own.severed.requested().await;
-        if own.outlives_process.load(Relaxed) {
+        let waiting = own.waiting.subscribe().borrow().clone();
+        if waiting.is_some_and(|request| own.shared.state.lock().outlives_process(&request)) {
             std::future::pending().await
         }
     };
@@ -106,8 +104,8 @@ struct ServiceConnection {
     process: Process,
     /// Requested when the process is dead. What it has left in the proxy is then lost.
     severed: Shutdown,
-    /// Whether its requests are on their way, and so arrive even then.
-    outlives_process: AtomicBool,
+    /// The request that waits in the proxy.
+    waiting: watch::Sender<Option<MessageKey>>,
 }
 
 struct Note {
@@ -140,8 +138,10 @@ impl ServiceConnection {
         if has_begun && !key.is_unrelated {
             let gate = if is_awaited { Some(shared.gate.lock().await) } else { None };
             shared.update(|state| {
-                let exchange = key.entry.and_then(|entry| state.journal.exchange_mut(entry));
-                state.traffic.add(direction, api, instance, exchange.as_deref());
+                if state.journal.is_alive(key.process) {
+                    let exchange = key.entry.and_then(|entry| state.journal.exchange_mut(entry));
+                    state.traffic.add(direction, api, instance, exchange.as_deref());
+                }
             });
             if gate.is_some() {
                 shared.changed.notify_one();
@@ -149,8 +149,7 @@ impl ServiceConnection {
             }
         }
         let hold = shared.state.lock().meet_hold(direction, key);
-        if let Some((fault, delay, outlives_process)) = hold {
-            self.outlives_process.fetch_or(outlives_process, Relaxed);
+        if let Some((fault, delay)) = hold {
             let ended = shared
                 .until(|state| state.holds.iter().all(|hold| hold.fault != fault || hold.has_ended).then_some(()));
             time::timeout(delay, ended).await.ok();
@@ -207,7 +206,9 @@ impl Interceptor for ServiceConnection {
             is_unrelated: request.is_unrelated,
         };
         let in_flight = request.entry.filter(|_| !request.is_incidental).map(|_| self.shared.in_flight.clone());
+        self.waiting.send_replace(Some(key.clone()));
         self.pass(Direction::Request, &key).await;
+        self.waiting.send_replace(None);
         let claim = self.shared.state.lock().take_claim(&key);
         if let Some(claim) = claim {
             Box::pin(instance::make_true(&self.shared, claim, &key)).await;

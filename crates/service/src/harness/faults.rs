@@ -80,14 +80,19 @@ impl ArmedFault {
 }
 
 impl State {
-    /// Returns the fault that delays a message, the delay, and whether the message outlives its process.
-    pub(super) fn meet_hold(&mut self, direction: Direction, message: &MessageKey) -> Option<(usize, Duration, bool)> {
+    /// Returns the fault that delays a message, and the delay.
+    pub(super) fn meet_hold(&mut self, direction: Direction, message: &MessageKey) -> Option<(usize, Duration)> {
         let applies = |hold: &&mut Hold| !hold.has_ended && hold.direction == direction && hold.filter.matches(message);
         let hold = self.holds.iter_mut().filter(applies).max_by_key(|hold| hold.delay)?;
         if !std::mem::replace(&mut hold.has_fired, true) {
             self.journal.hit(now(), message.process, (message.api, message.entry), "is delayed".into());
         }
-        Some((hold.fault, hold.delay, hold.outlives_process))
+        Some((hold.fault, hold.delay))
+    }
+
+    /// Returns whether a request is to reach the broker although its process has ended.
+    pub(super) fn outlives_process(&self, request: &MessageKey) -> bool {
+        self.holds.iter().any(|hold| hold.outlives_process && !hold.has_ended && hold.filter.matches(request))
     }
 
     /// Returns what the error that a request is about to get says of the cluster, unless that has been made true.

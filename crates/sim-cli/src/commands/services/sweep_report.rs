@@ -80,8 +80,7 @@ pub fn describe_baseline(scenario: &Scenario, summary: &ServiceSummary, took: Du
     };
     let mut parts: Vec<String> = summary.counts.iter().map(of_topic).collect();
     parts.extend(scenario.service().filter(|service| !service.check.is_empty()).map(|_| "the check passes".into()));
-    let quiet = service::SETTLES_WITHIN.max(scenario.expect.settles_within.unwrap_or_default().0).as_secs();
-    format!("Without faults, {}, and nothing follows for {quiet} s ({:.1} s).", parts.join("; "), took.as_secs_f64())
+    format!("Without faults, {} ({:.1} s).", parts.join("; "), took.as_secs_f64())
 }
 
 /// Says how often each failure has repeated.
