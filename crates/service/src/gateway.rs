@@ -15,8 +15,8 @@ use std::{collections::VecDeque, fmt, io, sync::mpsc as blocking, time::Duration
 /// The most that the gateway delays a request of a busy service. Each tick costs two context switches.
 const TICK: Duration = Duration::from_millis(2);
 /// A service that has been silent for this many ticks is asked at every second one, and so on, up to [`STRIDE_MAX`].
-const SILENT_TICKS: u32 = 4;
-const STRIDE_MAX: u32 = 12;
+const SILENT_TICKS: u32 = 2;
+const STRIDE_MAX: u32 = 20;
 /// A simulation that is further behind does not catch up, or its timeouts would expire before the service could react.
 const CATCH_UP_MAX: Duration = Duration::from_millis(20);
 

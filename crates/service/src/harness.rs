@@ -198,7 +198,9 @@ impl ExternalService for Harness {
         self.0.update(|state| {
             state.began_at = Some(now());
             let started_at = state.journal.entries.first().map_or(now(), |entry| entry.at);
-            state.journal.grace = self.0.service.start_timeout.map_or(now() - started_at, |limit| limit.0);
+            // Nothing shows when a service without an input topic has started.
+            let stated = self.0.service.start_timeout.filter(|_| self.0.service.topic.is_empty());
+            state.journal.grace = stated.map_or(now() - started_at, |limit| limit.0);
             state.journal.progress(now());
         });
     }

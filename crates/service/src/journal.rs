@@ -228,8 +228,8 @@ pub struct Journal {
     pub progressed_at: Duration,
     /// Whether a request has had no response for [`crate::oracle::OVERDUE_AFTER`].
     pub had_overdue_request: bool,
-    /// Whether a process has stopped working after an error that allows it.
-    pub had_to_restart: bool,
+    /// When gregor has last restarted a process that had stopped working, after an error that allows it.
+    pub restarted_at: Option<Duration>,
     /// How much longer than usual the service may make no progress: the time that it takes to start.
     pub grace: Duration,
     /// The end of the latest outage. The service need make no progress before that.

@@ -224,7 +224,7 @@ impl Shared {
             state.instances[instance].has_been_stopped = true;
             state.sever(instance);
             state.journal.note(now(), format!("restarts service {instance}, which has stopped after its error"));
-            state.journal.had_to_restart = true;
+            state.journal.restarted_at = Some(now());
             state.disturb();
             self.command(HostCommand::Signal { instance, signal: ProcessSignal::Kill });
         }

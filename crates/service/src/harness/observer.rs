@@ -21,7 +21,9 @@ use sim::{
 use std::{sync::Arc, time::Duration};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How often the output is read again while the verdict waits for it.
+/// The same for a service that has been quiet for [`REREAD_INTERVAL`]. Many runs wait at once.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How soon the output is read again while the verdict waits for it. The interval grows while the service is quiet.
 const REREAD_INTERVAL: Duration = Duration::from_secs(1);
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -78,7 +80,7 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
         if now() > deadline {
             return unusable(crate::obstacle::why_not_ready(&shared.state.lock().journal, limit), "");
         }
-        time::sleep(Duration::from_millis(1)).await;
+        shared.pause().await;
     }
     shared.report(ServiceProgress::Busy);
     shared.until(|state| state.began_at).await;
@@ -91,7 +93,7 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
         } else {
             ServiceProgress::Busy
         });
-        time::sleep(POLL_INTERVAL).await;
+        shared.pause().await;
     }
     settle(shared, cluster).await
 }
@@ -103,13 +105,14 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
     let mut active_at = shared.state.lock().journal.active_at;
     loop {
         // A service may make progress for ever by making up records.
-        let deadline = began_at + shared.scenario.duration.0 + shared.stall_timeout();
+        let restarted_at = shared.state.lock().journal.restarted_at.unwrap_or_default();
+        let deadline = began_at.max(restarted_at) + shared.scenario.duration.0 + shared.stall_timeout();
         let (has_stalled, quiet) = (shared.has_stalled() || now() > deadline, shared.quiet());
         if std::mem::replace(&mut active_at, shared.state.lock().journal.active_at) != active_at {
             due = QUIET_MIN;
         }
         if !has_stalled && quiet.is_none_or(|quiet| quiet < due) {
-            time::sleep(POLL_INTERVAL).await;
+            shared.pause().await;
             continue;
         }
         let observation = shared.observe(cluster).await;
@@ -138,11 +141,16 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
                 is_at_rest && !observation.is_partial && now() <= deadline,
             );
         }
-        due = needed.unwrap_or(Duration::MAX).min(quiet.unwrap_or_default() + REREAD_INTERVAL);
+        due = needed.unwrap_or(Duration::MAX).min(quiet.unwrap_or_default() * 3 / 2 + REREAD_INTERVAL);
     }
 }
 
 impl Shared {
+    async fn pause(&self) {
+        let is_quiet = now() >= self.state.lock().journal.active_at + REREAD_INTERVAL;
+        time::sleep(if is_quiet { SLOW_POLL_INTERVAL } else { POLL_INTERVAL }).await;
+    }
+
     fn report(&self, progress: ServiceProgress) {
         if std::mem::replace(&mut self.state.lock().progress, progress) != progress {
             self.changed.notify_one();
@@ -297,7 +305,7 @@ impl Shared {
                 ),
             ),
             (
-                journal.had_to_restart,
+                journal.restarted_at.is_some(),
                 "the service stopped working after its error without exiting, so gregor restarted it".into(),
             ),
             (ordered && has_own_records, "the order of records without ids is not checked".into()),
