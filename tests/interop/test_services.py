@@ -79,7 +79,7 @@ CASES = {
     "database": Case(ROWS, python("database"), "--no-key", "duplicated", "the effect took place"),
     "database_check": Case(ROW_COUNT, python("database"), "--no-key", "check", "delivered again"),
     "java_offset": Case(EXACTLY_ONCE, JAVA_RELAY, "--last-offset", "duplicated", "offset", "java"),
-    "java_isolation": Case(EXACTLY_ONCE, JAVA_RELAY, "--default-isolation", "aborted_read", "was aborted", "java"),
+    "java_isolation": Case(EXACTLY_ONCE, JAVA_RELAY, "--default-isolation", "aborted_read", "read_uncommitted", "java"),
     "java_streams": Case(EXACTLY_ONCE, STREAMS, "at_least_once", "duplicated", "Without transactions", "java"),
     "go": Case(TOPICS, ["relay"], "--read-message", "lost", COMMITS_FIRST, "go"),
     "node": Case(TOPICS, ["node", str(SERVICES / "relay.js")], "--no-await", "lost", COMMITS_FIRST, "node"),

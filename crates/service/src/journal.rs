@@ -63,7 +63,7 @@ pub struct Exchange {
     pub api: &'static Api,
     pub parts: Vec<Part>,
     pub kind: ExchangeKind,
-    pub fate: Fate,
+    pub stage: ExchangeStage,
     /// The first error in the response.
     pub error: Option<ErrorCode>,
     /// Whether a fault has met the request or its response.
@@ -93,7 +93,7 @@ pub enum ExchangeKind {
 
 /// How far a request has got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum ExchangeStage {
     /// It has not left the proxy.
     Held,
     Sent,
@@ -123,7 +123,7 @@ impl Part {
 
 impl Exchange {
     pub fn new(api: &'static Api, kind: ExchangeKind, parts: Vec<Part>) -> Self {
-        Self { api, parts, kind, fate: Fate::Held, error: None, is_hit: false }
+        Self { api, parts, kind, stage: ExchangeStage::Held, error: None, is_hit: false }
     }
 
     pub fn part_with(&self, id: &str) -> Option<&Part> {
@@ -132,8 +132,8 @@ impl Exchange {
 
     /// Returns whether the broker has accepted a part of the request, or would not say.
     pub fn has_accepted(&self, part: &Part) -> bool {
-        let is_silent = matches!(self.kind, ExchangeKind::Write { acks: 0, .. }) && self.fate == Fate::Sent;
-        part.error.is_none() && (is_silent || matches!(self.fate, Fate::Answered | Fate::Delivered))
+        let is_silent = matches!(self.kind, ExchangeKind::Write { acks: 0, .. }) && self.stage == ExchangeStage::Sent;
+        part.error.is_none() && (is_silent || matches!(self.stage, ExchangeStage::Answered | ExchangeStage::Delivered))
     }
 }
 
@@ -258,7 +258,7 @@ impl Journal {
     /// Records that a request has left the proxy, which becomes the time of its entry.
     pub fn forward(&mut self, at: Duration, entry: usize) {
         self.entries[entry].at = at;
-        self.exchange_mut(entry).into_iter().for_each(|exchange| exchange.fate = Fate::Sent);
+        self.exchange_mut(entry).into_iter().for_each(|exchange| exchange.stage = ExchangeStage::Sent);
     }
 
     pub fn exchange_mut(&mut self, entry: usize) -> Option<&mut Exchange> {
@@ -483,7 +483,8 @@ impl Journal {
     pub fn commit_of(&self, id: &str) -> Option<&Entry> {
         let input = self.written.get(id)?;
         let passes = |part: &Part| part.tp == input.tp() && part.offset > input.offset && part.error.is_none();
-        let commits = |it: &Exchange| matches!(it.kind, ExchangeKind::Offsets { .. }) && it.fate != Fate::Held;
+        let commits =
+            |it: &Exchange| matches!(it.kind, ExchangeKind::Offsets { .. }) && it.stage != ExchangeStage::Held;
         self.exchanges().find(|(_, it)| commits(it) && it.parts.iter().any(passes)).map(|(entry, _)| entry)
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Evidence, listed};
 use crate::{
-    journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part, Process},
+    journal::{Entry, EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process},
     oracle::{Breach, Mismatch},
 };
 use protocol::{api, wording::counted_as};
@@ -57,7 +57,7 @@ impl Evidence<'_> {
     }
 
     fn received_by(&self, id: &str) -> Vec<Process> {
-        let is_received = |it: &Exchange| it.kind == ExchangeKind::Read && it.fate == Fate::Delivered;
+        let is_received = |it: &Exchange| it.kind == ExchangeKind::Read && it.stage == ExchangeStage::Delivered;
         let reads = self.journal.exchanges().filter(|(_, it)| is_received(it) && !(it.is_hit && it.error.is_some()));
         reads.filter(|(_, exchange)| exchange.part_with(id).is_some()).map(|(entry, _)| entry.process).collect()
     }
@@ -177,7 +177,7 @@ impl Evidence<'_> {
             )),
             // The missing output is one that was never sent.
             _ if exchange.has_accepted(part) => return None,
-            (Some(error), _) if exchange.fate == Fate::Delivered && self.went_on_after(entry, id) => cured(
+            (Some(error), _) if exchange.stage == ExchangeStage::Delivered && self.went_on_after(entry, id) => cured(
                 format!("The write of {id} failed with {}, and the service went on without it.", error.name()),
                 CHECK_SENDS,
             ),
@@ -224,7 +224,9 @@ impl Evidence<'_> {
 
     /// Returns whether a write of an id has failed, as far as the service could see.
     fn has_write_failed(&self, id: &str) -> bool {
-        self.journal.writes_of(id).any(|(_, exchange, part)| part.error.is_some() || exchange.fate != Fate::Delivered)
+        self.journal
+            .writes_of(id)
+            .any(|(_, exchange, part)| part.error.is_some() || exchange.stage != ExchangeStage::Delivered)
     }
 
     fn why_retried(&self, id: &str) -> Cause {

@@ -1,7 +1,7 @@
 //! Pure. Lists the requests and faults that have decided the fate of one record.
 
 use super::{Evidence, listed};
-use crate::journal::{Entry, EntryKind, Exchange, ExchangeKind, Fate, Part, Process};
+use crate::journal::{Entry, EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process};
 use collections::SortedSet;
 use protocol::{api, error_code::ErrorCode};
 
@@ -52,7 +52,7 @@ impl Evidence<'_> {
                 _ if exchange.is_hit && !std::mem::replace(&mut has_listed_hit, true) => true,
                 ExchangeKind::Incidental => false,
                 // It is the trigger of a kill, or was held until one.
-                _ if exchange.fate == Fate::Held => true,
+                _ if exchange.stage == ExchangeStage::Held => true,
                 ExchangeKind::Write { .. } if twin.is_some_and(|twin| std::ptr::eq(twin, *entry)) => true,
                 ExchangeKind::Read | ExchangeKind::Write { .. } if exchange.part_with(id).is_none() => false,
                 ExchangeKind::Read => holding.insert(entry.process) | true,
@@ -63,7 +63,7 @@ impl Evidence<'_> {
                     true => holding.remove(&entry.process),
                     false => holding.contains(&entry.process),
                 }),
-                ExchangeKind::End { .. } if exchange.fate == Fate::Delivered => open.remove(&entry.process),
+                ExchangeKind::End { .. } if exchange.stage == ExchangeStage::Delivered => open.remove(&entry.process),
                 ExchangeKind::End { .. } => open.contains(&entry.process),
                 ExchangeKind::ResetToEnd => {
                     exchange.parts.iter().any(|part| is_own(&part)) && self.was_skipped_by_reset(id)
@@ -129,14 +129,16 @@ impl Evidence<'_> {
             ExchangeKind::Membership | ExchangeKind::Incidental => String::new(),
         };
         let error = own.map_or(exchange.error, |part| part.error);
-        let result = match (exchange.fate, error) {
-            (Fate::Held, _) => ": never reaches the broker".into(),
-            (Fate::Sent, _) => ": no response".into(),
+        let result = match (exchange.stage, error) {
+            (ExchangeStage::Held, _) => ": never reaches the broker".into(),
+            (ExchangeStage::Sent, _) => ": no response".into(),
             (_, Some(error)) => format!(": {}", error.name()),
-            (Fate::Answered, None) if exchange.kind == ExchangeKind::Read => ", but the response never arrives".into(),
-            (Fate::Answered, None) => ": succeeds, but the response never arrives".into(),
-            (Fate::Delivered, None) if exchange.kind == ExchangeKind::Read => String::new(),
-            (Fate::Delivered, None) => ": ok".into(),
+            (ExchangeStage::Answered, None) if exchange.kind == ExchangeKind::Read => {
+                ", but the response never arrives".into()
+            }
+            (ExchangeStage::Answered, None) => ": succeeds, but the response never arrives".into(),
+            (ExchangeStage::Delivered, None) if exchange.kind == ExchangeKind::Read => String::new(),
+            (ExchangeStage::Delivered, None) => ": ok".into(),
         };
         format!("{} {request}", exchange.api.name).trim_end().to_owned() + &result
     }

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     gateway::{HostCommand, TOOLS},
     host::LOOPBACK,
-    journal::{ExchangeKind, Fate, Process},
+    journal::{ExchangeKind, ExchangeStage, Process},
 };
 use bytes::Bytes;
 use protocol::{
@@ -237,7 +237,7 @@ impl Interceptor for ServiceConnection {
             let error = response_errors(head, &frame).first().copied();
             self.shared.update(|state| {
                 let Some(exchange) = state.journal.exchange_mut(entry) else { return };
-                (exchange.fate, exchange.error) = (Fate::Delivered, error);
+                (exchange.stage, exchange.error) = (ExchangeStage::Delivered, error);
                 match exchange.kind {
                     ExchangeKind::Incidental => return,
                     ExchangeKind::Read if error.is_none() || !exchange.is_hit => {

@@ -2,7 +2,7 @@
 
 use crate::{
     input::{self, ID_HEADER},
-    journal::{EntryKind, Exchange, ExchangeKind, Fate, Journal, Part, Process},
+    journal::{EntryKind, Exchange, ExchangeKind, ExchangeStage, Journal, Part, Process},
 };
 use client::PartitionName;
 use collections::{SortedMap, SortedSet};
@@ -292,7 +292,7 @@ impl Traffic {
             _ => {}
         }
         let Some(exchange) = note.entry.and_then(|entry| journal.exchange_mut(entry)) else { return };
-        (exchange.fate, exchange.error) = (Fate::Answered, error);
+        (exchange.stage, exchange.error) = (ExchangeStage::Answered, error);
         for (tp, partition) in response.partitions() {
             let code = number(partition, &["error_code"]).map(|code| ErrorCode::from_wire(code as i16));
             for part in exchange.parts.iter_mut().filter(|part| part.tp == tp) {
@@ -329,6 +329,7 @@ fn read_fetch(journal: &mut Journal, note: &RequestNote, response: Message<'_>) 
         let offset = batches.last().filter(|_| !ids.is_empty()).map(|(header, _)| header.next_offset().0);
         parts.extend(offset.map(|offset| Part::new(tp, ids, offset)));
     }
-    let exchange = Exchange { fate: Fate::Answered, ..Exchange::new(response.api, ExchangeKind::Read, parts) };
+    let exchange =
+        Exchange { stage: ExchangeStage::Answered, ..Exchange::new(response.api, ExchangeKind::Read, parts) };
     (!exchange.parts.is_empty()).then(|| journal.add(response.at, response.process, EntryKind::Exchange(exchange)))
 }

@@ -244,7 +244,7 @@ fn input_is_not_lost_while_it_waits_in_a_topic_that_the_service_reads() {
         kind,
         vec![Part::new(retry.clone(), vec![id(3)], 1)],
     );
-    let write = Exchange { fate: crate::journal::Fate::Delivered, ..write };
+    let write = Exchange { stage: crate::journal::ExchangeStage::Delivered, ..write };
     fixture.journal.add(Duration::ZERO, FIRST, EntryKind::Exchange(write));
     for (committed, breach) in [(0, None), (1, Some(Breach::Lost))] {
         fixture.journal.relays.insert(retry.clone(), committed);

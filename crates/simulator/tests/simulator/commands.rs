@@ -239,7 +239,7 @@ fn service_that_commits_first_loses_records_and_replays_without_its_processes() 
     let project = Project::new();
     project.write("pipeline.toml", &PIPELINE.replace("'GREGOR'", &format!("'{}'", program().display())));
     let (output, _) = project.sim("run pipeline.toml --junit junit.xml", 1);
-    let cause = "committed the offset of gr-000001 before its output was stored";
+    let cause = "committed gr-000001 before its output was stored";
     assert!(output.contains(cause) && output.contains("failed 1 of 1"), "{output}");
     assert!(project.read("junit.xml").contains(cause));
     assert!(!std::path::Path::new(project.read("directory").trim()).exists());
