@@ -504,7 +504,7 @@ impl Journal {
     }
 
     /// Returns whether the service uses a group, and has not committed yet.
-    pub fn awaits_first_commit(&self) -> bool {
+    pub fn lacks_first_commit(&self) -> bool {
         self.partitions.values().any(|partition| !partition.groups.is_empty()) && !self.has_committed()
     }
 

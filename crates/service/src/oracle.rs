@@ -152,9 +152,9 @@ pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
 pub fn stall_timeout(scenario: &Scenario, journal: &Journal) -> Duration {
     let waits = scenario.service().is_some_and(|service| service.waits_for_timeouts);
     let limit = STALL_TIMEOUT.max(scenario.expect.settles_within.unwrap_or_default().0) + journal.grace;
-    let awaits_commit = journal.awaits_first_commit() && scenario.service().is_some_and(|it| it.expected.is_none());
+    let lacks_commit = journal.lacks_first_commit() && scenario.service().is_some_and(|it| it.expected.is_none());
     let timeouts = [
-        (awaits_commit, FIRST_COMMIT_WAIT - STALL_TIMEOUT),
+        (lacks_commit, FIRST_COMMIT_WAIT - STALL_TIMEOUT),
         (waits, TIMEOUTS_OF_DEAD_PROCESS),
         (journal.had_overdue_request, CLIENT_REQUEST_TIMEOUT),
     ];
@@ -342,7 +342,7 @@ impl Comparison {
         let is_incomplete = observation.is_partial
             || !self.unprocessed.is_empty()
             || (has_tool_failed && !journal.has_passed_all())
-            || (is_measuring && (self.empty_output(service).is_some() || journal.awaits_first_commit()));
+            || (is_measuring && (self.empty_output(service).is_some() || journal.lacks_first_commit()));
         if is_incomplete {
             None
         } else if is_measuring {
