@@ -71,13 +71,19 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     let steady = in_lockstep.as_ref().unwrap_or(base);
     let planner = Planner { base: steady, profile, aborts_input: false, outage: None };
     let is_alike = |step: &TimelineStep| {
-        base.timeline.iter().any(|own| (&own.fault, &own.api, &own.error) == (&step.fault, &step.api, &step.error))
+        let holds_until_commit = step.fault.as_deref() == Some("hold-requests") && step.until.is_some();
+        holds_until_commit
+            || base
+                .timeline
+                .iter()
+                .any(|own| (&own.fault, &own.api, &own.error) == (&step.fault, &step.api, &step.error))
     };
     let mut plans = planner.enumerate(&planner);
     plans.retain(|plan| !plan.may_not_fire && plan.scenario.timeline.iter().any(is_alike));
     // Holds come first, and of those the one that waits for the first commit, which depends on no measured count.
     plans.sort_by_cached_key(|plan| {
         let until = plan.scenario.timeline.iter().find_map(|step| step.until.clone());
+        let until = until.filter(|condition| condition.contains("OffsetCommit"));
         (until.is_none(), until)
     });
     let others = plans.into_iter().map(|plan| scripted(&plan.scenario)).filter(|other| other.timeline != base.timeline);

@@ -144,7 +144,9 @@ impl Search<'_> {
     }
 
     async fn run(&self, scenario: Scenario, limits: &SearchLimits) -> Result<SearchEnding, BatchError> {
-        let Some(Baseline { all, alone }) = self.measure(scenario).await? else { return Ok(SearchEnding::Failed) };
+        let Some(Baseline { all, alone }) = Box::pin(self.measure(scenario)).await? else {
+            return Ok(SearchEnding::Failed);
+        };
         let SearchOptions { aborts_input, outage, .. } = *self.options;
         let [planner, alone] = [&all, &alone].map(|(base, profile)| Planner { base, profile, aborts_input, outage });
         let (enumerated, seeds) = (planner.enumerate(&alone), limits.seeds.or(limits.time.is_none().then_some(SEEDS)));

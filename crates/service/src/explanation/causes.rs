@@ -2,6 +2,7 @@
 
 use super::{Evidence, listed};
 use crate::{
+    gateway::Exit,
     journal::{Entry, EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process},
     oracle::{Breach, Mismatch},
 };
@@ -190,7 +191,11 @@ impl Evidence<'_> {
 
     /// Returns whether the service has given up a write, and has not merely ended while it was retrying.
     fn went_on_after(&self, write: &Entry, id: &str) -> bool {
-        self.journal.is_alive(write.process) || self.journal.commit_of(id).is_none_or(|commit| commit.at >= write.at)
+        let has_finished =
+            |it: &Entry| it.process == write.process && matches!(it.what, EntryKind::Exited(Exit::Code(0)));
+        self.journal.is_alive(write.process)
+            || self.journal.commit_of(id).is_some_and(|commit| commit.at >= write.at)
+            || (self.journal.partitions.is_empty() && self.journal.entries.iter().any(has_finished))
     }
 
     /// Explains the loss of an output that has not reached a broker.
