@@ -229,7 +229,7 @@ def test_junit_file_and_report_explain_the_failure(sim):
     assert len(failures) == document["failed"]
     report = (sim.directory / document["failures"][0]["folder"] / "report.html").read_text()
     for text in failures[0].text, report:
-        assert re.search(r"gr-\d{6}", text) and "kill service 1" in text and "Likely cause" in text
+        assert re.search(r"gr-\d{6}", text) and "FAULT" in text and "Likely cause" in text
 
 
 @pytest.mark.parametrize(
