@@ -53,7 +53,7 @@ pub struct BatchArgs {
     #[arg(long)]
     pub hashes: bool,
     /// Directory in which a failed run gets a run directory, with its report, event log and scenario. A later run of
-    /// the same scenario and seed removes it
+    /// the same scenario and seed removes it, unless it has a service
     #[arg(long, value_name = "DIR", default_value = folder::RUNS)]
     pub out: PathBuf,
     /// Also write the results to this file as JUnit XML
