@@ -13,6 +13,7 @@ pub mod minimize;
 pub mod pins;
 pub mod runner;
 pub mod saving;
+pub mod score;
 pub mod selection;
 pub mod selftest;
 

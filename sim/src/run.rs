@@ -129,7 +129,7 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
             .map(|(name, count)| (name.to_string(), count))
             .chain(outcome.reached)
             .collect(),
-        diverged: run.diverged.values().sum(),
+        diverged: run.diverged.into_iter().map(|(name, count)| (name.to_string(), count)).collect(),
         kept: run.lines,
         ..outcome
     }

@@ -27,6 +27,7 @@ mod replay;
 pub mod results;
 mod runner;
 mod scale;
+mod score;
 mod selftest;
 mod services;
 mod show;
@@ -82,6 +83,8 @@ pub enum SimCommand {
     /// Test the simulator itself: check that it catches every mutant (injected bug) and canary (injected
     /// nondeterminism)
     Selftest(selftest::SelftestArgs),
+    /// Measure how many mutants the random search catches within a fixed CPU time
+    Score(score::ScoreArgs),
     /// Find new seeds for the scenarios that no longer catch their pinned mutants, and update their files
     Repin(repin::RepinArgs),
     /// Measure the simulator's speed in virtual seconds per CPU second, idle and under load
@@ -153,6 +156,7 @@ impl SimCommand {
                 Ok(ExitCode::SUCCESS)
             }
             Self::Selftest(selftest) => selftest.run(),
+            Self::Score(score) => score.run(),
             Self::Bench { output } => bench::run(output),
             Self::Scale(scale) => scale.run(),
             Self::One(one) => one.run(),

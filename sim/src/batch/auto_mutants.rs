@@ -7,10 +7,20 @@
 mod checks;
 
 use super::BatchError;
-use crate::mutants::auto::{self, AutoMutant};
+use crate::{
+    built_in,
+    mutants::auto::{self, AutoMutant},
+    search::token::{SWARM, SimJob},
+};
 use checks::{Baseline, Check, Runner};
 use collections::SortedSet;
+use scenario::Scenario;
 use serde::Serialize;
+
+/// The number of mutants in both halves of the benchmark.
+const BENCHMARK_MUTANTS: usize = 120;
+/// In how many of the scenarios that reach it a mutant may show that it changes a run.
+const DRAW_SCENARIOS: usize = 3;
 
 /// How the tests and the seeds did against one mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -104,11 +114,50 @@ impl AutoMutantTest {
         tests.sort_by_key(|test| test.duration);
         test_survivors(&runner, &mut results, &tests, AutoVerdict::CaughtByTest)?;
         if results.iter().any(MutantResult::survived) {
-            let seeds = runner.baselines("seeds", (1..=self.seeds).map(Check::Seed).collect())?;
+            let run = |seed| Check::Run(SimJob { source: SWARM.into(), seed, mutant: None });
+            let seeds = runner.baselines("seeds", (1..=self.seeds).map(run).collect())?;
             test_survivors(&runner, &mut results, &seeds, AutoVerdict::CaughtBySeed)?;
         }
         Ok(results)
     }
+}
+
+/// Draws the mutants of the search's benchmark, and returns them as the text of `benchmark.toml`. Each changes the trace
+/// of a built-in scenario with `stress`, so the choice does not depend on the search. Its id decides its half.
+///
+/// # Errors
+/// A scenario fails without a mutant, or a process cannot be started.
+pub fn draw_benchmark(parallel: usize, on_progress: &(dyn Fn(String) + Sync)) -> Result<String, BatchError> {
+    let runner = Runner::new(parallel, on_progress)?;
+    let runs = built_in::scenarios().iter().filter_map(|(name, text)| {
+        let seed = Scenario::parse(text).ok().filter(|scenario| scenario.stress)?.seeds_or_default()[0];
+        Some(Check::Run(SimJob { source: (*name).into(), seed, mutant: None }))
+    });
+    let mut baselines = runner.baselines("scenarios", runs.collect())?;
+    // Those that reach little are the quick ones.
+    baselines.sort_by_key(|baseline| baseline.reached.len());
+    let changes_a_run = |id: &str| {
+        for baseline in baselines.iter().filter(|baseline| baseline.reached.contains(id)).take(DRAW_SCENARIOS) {
+            match runner.changes_trace(baseline, id)? {
+                Some(false) => {}
+                changes => return Ok::<_, BatchError>(changes.is_some()),
+            }
+        }
+        Ok(false)
+    };
+    let halves = runner.for_each("halves", vec![(0, "tuning"), (1, "held-out")], |(half, name)| {
+        let mut ids = Vec::new();
+        // Ids are hashes, so their order is random.
+        for mutant in auto::all().into_iter().filter(|mutant| instrumentation::name_hash(mutant.id) % 2 == half) {
+            if ids.len() < BENCHMARK_MUTANTS / 2 && changes_a_run(mutant.id)? {
+                ids.push(format!("\"{}\",", mutant.id));
+                on_progress(format!("{name}: {} mutants drawn", ids.len()));
+            }
+        }
+        let lines: String = ids.chunks(6).map(|line| format!("  {}\n", line.join(" "))).collect();
+        Ok(format!("{name} = [\n{lines}]\n"))
+    })?;
+    Ok(format!("# Written by `gregor sim score --draw`. Do not look up the held-out mutants.\n{}", halves.concat()))
 }
 
 /// Returns the directory of the crate that a source file belongs to.

@@ -77,7 +77,8 @@ pub fn test_mutant(
         Some((job, failure)) => MutantVerdict::Caught(job, failure),
         None => MutantVerdict::Survived,
     };
-    Ok(MutantTest { seeds, catching_seeds, diverged: results.iter().map(|done| done.outcome.diverged).sum(), verdict })
+    let diverged = results.iter().flat_map(|done| done.outcome.diverged.values()).sum();
+    Ok(MutantTest { seeds, catching_seeds, diverged, verdict })
 }
 
 fn fails_without_mutant(job: &SimJob) -> Result<bool, BatchError> {

@@ -25,6 +25,11 @@ pub fn known_survivors() -> SortedMap<String, String> {
     toml::from_str(include_str!("survivors.toml")).expect("survivors.toml maps ids to reasons")
 }
 
+/// Returns the ids of the mutants on which the search is scored, for each half of the benchmark.
+pub fn benchmark() -> SortedMap<String, Vec<String>> {
+    toml::from_str(include_str!("benchmark.toml")).expect("benchmark.toml has lists of ids")
+}
+
 #[cfg(feature = "auto-mutants")]
 #[cfg(test)]
 mod tests {

@@ -53,8 +53,8 @@ pub struct RunOutcome {
     pub leader_changes: u64,
     /// The hit count of each `sometimes!` and `reachable!` that was reached.
     pub reached: SortedMap<String, u64>,
-    /// The number of times that a mutated branch changed a result.
-    pub diverged: u64,
+    /// The number of times that each enabled mutant changed a value, if it ever did.
+    pub diverged: SortedMap<String, u64>,
     /// A summary of the client history.
     pub history: String,
     /// The CPU time of the run's process, in seconds.

@@ -115,6 +115,8 @@ pub struct JobPlan {
     pub stop_when_caught: bool,
     /// The deadline after which no new job is started.
     pub deadline: Option<time::Instant>,
+    /// The CPU time after which a run is killed, on Linux. Its memory is then limited too.
+    pub cpu_time_max: Option<Duration>,
     /// The run directory that each of these jobs writes.
     pub folders: SortedMap<SimJob, PathBuf>,
 }
@@ -123,7 +125,15 @@ impl JobPlan {
     /// Creates a plan that runs every job once, with at most `parallel` concurrent processes.
     pub fn new(jobs: impl IntoIterator<Item = SimJob> + 'static, parallel: usize) -> Self {
         let (jobs, folders) = (Box::new(jobs.into_iter()), SortedMap::new());
-        Self { jobs, parallel: parallel.max(1), twice: false, stop_when_caught: false, deadline: None, folders }
+        Self {
+            jobs,
+            parallel: parallel.max(1),
+            twice: false,
+            stop_when_caught: false,
+            deadline: None,
+            cpu_time_max: None,
+            folders,
+        }
     }
 }
 
@@ -218,7 +228,9 @@ pub async fn for_each_result(
             let Some((job, second)) = waiting.pop_front() else { break };
             let folder = plan.folders.get(&started[job]).filter(|_| !second).map(PathBuf::as_path);
             let options = ProcessOptions { second, folder, ..ProcessOptions::default() };
-            running.push(start(&started[job], job, options, &scratch)?);
+            let process = start(&started[job], job, options, &scratch)?;
+            plan.cpu_time_max.into_iter().for_each(|limit| limit_resources(&process.child, limit));
+            running.push(process);
         }
         if running.is_empty() {
             break;
@@ -389,6 +401,22 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     let (second, started_at) = (options.second, time::now());
     Ok(RunningJob { job: index, second, child, report, errors, started_at, has_timed_out: false })
 }
+
+/// Limits the CPU time, memory and output of a process with mutants. The limits hold even if this process is killed first.
+#[cfg(target_os = "linux")]
+pub(crate) fn limit_resources(child: &Child, time_max: Duration) {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+    let cpu_seconds = time_max.as_secs() + 1;
+    let limits =
+        [(Resource::Data, 4 << 30), (Resource::Fsize, 1 << 28), (Resource::Core, 0), (Resource::Cpu, cpu_seconds)];
+    for (resource, limit) in limits {
+        // This fails if the process has already exited, or already has a lower limit.
+        prlimit(Some(Pid::from_child(child)), resource, Rlimit { current: Some(limit), maximum: Some(limit) }).ok();
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn limit_resources(_: &Child, _: Duration) {}
 
 #[cfg(test)]
 mod tests {

@@ -149,7 +149,7 @@ impl RepinScheduler {
         let Some(mutant) = &job.mutant else { return open.find_map(|pin| pin.verify(job.seed, outcome)) };
         let pin = open.find(|pin| pin.mutant == *mutant)?;
         pin.runs += 1;
-        pin.diverged_runs += usize::from(outcome.diverged > 0);
+        pin.diverged_runs += usize::from(!outcome.diverged.is_empty());
         pin.cpu_seconds += outcome.cpu_seconds;
         if let Some(failure) = catching_failure(outcome) {
             pin.unverified.insert(job.seed, failure.name.clone());

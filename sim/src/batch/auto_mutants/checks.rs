@@ -9,14 +9,14 @@ use crate::{
     batch::BatchError,
     mutants::auto,
     run::RunOutcome,
-    search::{repin::catching_failure, token::SWARM},
+    search::{driver::limit_resources, repin::catching_failure, token::SimJob},
 };
 use collections::SortedSet;
 use runtime::time;
 use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     sync::{
         Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -44,15 +44,15 @@ pub enum Check {
         /// The full name of the test.
         name: String,
     },
-    /// The random scenario of this seed.
-    Seed(u64),
+    /// A simulated run.
+    Run(SimJob),
 }
 
 impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Test { name, .. } => f.write_str(name),
-            Self::Seed(seed) => write!(f, "seed {seed:x}"),
+            Self::Run(job) => write!(f, "{}:{:x}", job.source, job.seed),
         }
     }
 }
@@ -65,6 +65,15 @@ pub struct Baseline {
     pub duration: Duration,
     /// The ids of the mutants that would have changed one of its values.
     pub reached: SortedSet<String>,
+    hash: Option<String>,
+}
+
+/// How a check has ended.
+struct CheckResult {
+    failure: Option<String>,
+    stderr: String,
+    /// The trace hash of a simulated run that has come to an end.
+    hash: Option<String>,
 }
 
 /// Builds the unit tests as `make auto-mutants` does, and lists those of the crates in these directories.
@@ -130,12 +139,17 @@ impl<'a> Runner<'a> {
     pub fn baselines(&self, label: &str, checks: Vec<Check>) -> Result<Vec<Baseline>, BatchError> {
         self.for_each(&format!("{label} without a mutant"), checks, |check| {
             let started_at = time::now();
-            let (failure, stderr) = self.run(&check, auto::REPORT, BASELINE_TIME_MAX)?;
+            let CheckResult { failure, stderr, hash } = self.run(&check, auto::REPORT, BASELINE_TIME_MAX)?;
             if let Some(failure) = failure {
                 return Err(BatchError::Failed(format!("{check} does not pass without a mutant: {failure}")));
             }
             let id = |line: &str| Some(line.split_once(auto::REPORT_PREFIX)?.1.to_string());
-            Ok(Baseline { check, duration: started_at.elapsed(), reached: stderr.lines().filter_map(id).collect() })
+            Ok(Baseline {
+                check,
+                duration: started_at.elapsed(),
+                reached: stderr.lines().filter_map(id).collect(),
+                hash,
+            })
         })
     }
 
@@ -143,7 +157,13 @@ impl<'a> Runner<'a> {
     /// repeats, because the host may have killed or suspended the process.
     pub fn failure(&self, baseline: &Baseline, mutant: &str) -> io::Result<Option<String>> {
         let run = || self.run(&baseline.check, mutant, baseline.duration * SLOWDOWN_MAX + EXTRA_TIME);
-        Ok(if run()?.0.is_some() { run()?.0 } else { None })
+        Ok(if run()?.failure.is_some() { run()?.failure } else { None })
+    }
+
+    /// Returns whether a simulated run has another trace with a mutant, or `None` if it then never ends.
+    pub fn changes_trace(&self, baseline: &Baseline, mutant: &str) -> io::Result<Option<bool>> {
+        let result = self.run(&baseline.check, mutant, baseline.duration * SLOWDOWN_MAX)?;
+        Ok(result.hash.is_some().then(|| result.hash != baseline.hash))
     }
 
     /// Calls `work` for each item on several threads, and reports the progress. Returns the results in order.
@@ -178,15 +198,15 @@ impl<'a> Runner<'a> {
         results.into_iter().map(|(_, result)| result).collect()
     }
 
-    /// Runs a check with [`auto::VARIABLE`] set to `selected`. Returns its failure, if any, and its standard error.
-    fn run(&self, check: &Check, selected: &str, time_max: Duration) -> io::Result<(Option<String>, String)> {
+    /// Runs a check with [`auto::VARIABLE`] set to `selected`.
+    fn run(&self, check: &Check, selected: &str, time_max: Duration) -> io::Result<CheckResult> {
         let stderr_path = self.directory.path().join(self.runs.fetch_add(1, Ordering::Relaxed).to_string());
         let report_path = stderr_path.with_extension("json");
         let mut command = command(check, &report_path)?;
         command.env(auto::VARIABLE, selected).stdin(Stdio::null()).stdout(Stdio::null());
         let mut child = command.stderr(fs::File::create(&stderr_path)?).spawn()?;
         limit_resources(&child, time_max);
-        let deadline = time::now() + time_max;
+        let (deadline, mut hash) = (time::now() + time_max, None);
         let failure = loop {
             match child.try_wait()? {
                 Some(status) if !status.success() => break Some(status.to_string()),
@@ -194,6 +214,7 @@ impl<'a> Runner<'a> {
                 Some(_) => {
                     let outcome: RunOutcome = serde_json::from_slice(&fs::read(&report_path)?)?;
                     fs::remove_file(&report_path)?;
+                    hash = Some(outcome.hash.clone());
                     break catching_failure(&outcome).map(|failure| failure.name.clone());
                 }
                 None if time::now() > deadline => {
@@ -206,7 +227,7 @@ impl<'a> Runner<'a> {
         };
         let stderr = String::from_utf8_lossy(&fs::read(&stderr_path)?).into_owned();
         fs::remove_file(&stderr_path)?;
-        Ok((failure, stderr))
+        Ok(CheckResult { failure, stderr, hash })
     }
 }
 
@@ -222,27 +243,11 @@ fn command(check: &Check, report: &Path) -> io::Result<Command> {
             // With the same cases in every run, a property test reaches what it reported.
             command.env("PROPTEST_RNG_SEED", "1").env_remove("GREGOR_BLESS");
         }
-        Check::Seed(seed) => {
+        Check::Run(SimJob { source, seed, .. }) => {
             command = Command::new(std::env::current_exe()?);
-            command.args(["sim", "one", SWARM, "--seed", &format!("{seed:x}"), "--report"]).arg(report);
+            command.args(["sim", "one", source, "--seed", &format!("{seed:x}"), "--report"]).arg(report);
         }
     }
     command.env("RUST_BACKTRACE", "0");
     Ok(command)
 }
-
-/// Sets limits that hold even if this process is killed first.
-#[cfg(target_os = "linux")]
-fn limit_resources(child: &Child, time_max: Duration) {
-    use rustix::process::{Pid, Resource, Rlimit, prlimit};
-    let cpu_seconds = time_max.as_secs() + 1;
-    let limits =
-        [(Resource::Data, 4 << 30), (Resource::Fsize, 1 << 28), (Resource::Core, 0), (Resource::Cpu, cpu_seconds)];
-    for (resource, limit) in limits {
-        // This fails if the process has already exited, or already has a lower limit.
-        prlimit(Some(Pid::from_child(child)), resource, Rlimit { current: Some(limit), maximum: Some(limit) }).ok();
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn limit_resources(_: &Child, _: Duration) {}

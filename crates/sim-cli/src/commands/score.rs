@@ -1,0 +1,127 @@
+//! `gregor sim score`: measures how many mutants the random search catches within a fixed CPU time.
+
+use super::{cli_error, hexadecimal, parallel};
+use crate::progress::Progress;
+use cli::output::{self, CliError, OutputFormat};
+use runtime::task::block_on_real;
+use serde_json::json;
+use sim::{
+    batch::{
+        auto_mutants,
+        score::{MutantScore, Scoreboard},
+    },
+    mutants::{self, auto},
+    scenario::TimeSpan,
+    search::token::ReplayToken,
+};
+use std::process::ExitCode;
+
+/// The set whose mutants are never shown, so that nobody can fit the search to them.
+const HELD_OUT: &str = "held-out";
+/// The percentages of the time for which the score is also given.
+const MARKS: [u32; 4] = [10, 25, 50, 100];
+
+/// The arguments of `gregor sim score`.
+#[derive(clap::Args)]
+#[command(after_help = "Examples:\n  make score\n  make score ARGS='tuning --cpu 5m'\n  gregor sim score named")]
+pub struct ScoreArgs {
+    /// `tuning` or `held-out` for a half of the benchmark's automatic mutants, `named` for all hand-written ones, or
+    /// mutants with commas between them
+    #[arg(default_value = HELD_OUT)]
+    mutants: String,
+    /// The CPU time for all runs together
+    #[arg(long, value_name = "TIME", default_value = "20m", value_parser = TimeSpan::parse)]
+    cpu: TimeSpan,
+    /// First seed, in hexadecimal
+    #[arg(long, default_value = "1", value_parser = hexadecimal)]
+    from: u64,
+    /// Instead, draw the benchmark's mutants again, and print them for sim/src/mutants/benchmark.toml
+    #[arg(long, conflicts_with_all = ["mutants", "cpu", "from", "output"])]
+    draw: bool,
+    /// Number of parallel processes (default: the number of CPU cores)
+    #[arg(long)]
+    jobs: Option<usize>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: OutputFormat,
+}
+
+impl ScoreArgs {
+    /// Runs the benchmark. Exits with code 1 if a run fails without a mutant.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let names = self.selection()?;
+        let progress = Progress::start("score");
+        if self.draw {
+            let drawn = auto_mutants::draw_benchmark(parallel(self.jobs), &|message| progress.set(message));
+            drop(progress);
+            print!("{}", drawn.map_err(cli_error)?);
+            return Ok(ExitCode::SUCCESS);
+        }
+        let show = |board: &Scoreboard| {
+            let (left, seconds) = (board.survivors().count(), board.cpu_seconds);
+            progress.set(format!("{left} mutants left after {seconds:.0} of {} CPU seconds", self.cpu.0.as_secs()));
+        };
+        let board = block_on_real(Scoreboard::new(names, self.from, self.cpu.0).run(parallel(self.jobs), &show))?;
+        drop(progress);
+        self.print(&board)?;
+        Ok(ExitCode::from(u8::from(!board.bugs.is_empty())))
+    }
+
+    fn selection(&self) -> Result<Vec<String>, CliError> {
+        if self.mutants == "named" {
+            return Ok(mutants::all().map(|mutant| mutant.name.to_owned()).collect());
+        }
+        let Some(mut ids) = auto::benchmark().remove(&self.mutants) else {
+            return Ok(mutants::resolve(&self.mutants).map_err(CliError::usage)?.split(',').map(Into::into).collect());
+        };
+        if !cfg!(feature = "auto-mutants") {
+            return Err(CliError::usage("this build has no automatic mutants: use `make score`"));
+        }
+        let gone = ids.extract_if(.., |id| auto::find(id).is_none()).count();
+        if gone > 0 && !self.draw {
+            eprintln!("note: the code of {gone} mutants has changed, so they are left out: --draw replaces them");
+        }
+        Ok(ids)
+    }
+
+    fn print(&self, board: &Scoreboard) -> Result<(), CliError> {
+        let shown = board.mutants.iter().filter(|_| self.mutants != HELD_OUT);
+        let rows: Vec<Vec<String>> = shown.map(|(name, score)| row(name, score)).collect();
+        let catches = || board.mutants.values().filter_map(|score| score.catch.as_ref());
+        let marks = MARKS.map(|percent| {
+            let seconds = (self.cpu.0 * percent / 100).as_secs_f64();
+            (seconds, catches().filter(|catch| catch.cpu_seconds <= seconds).count())
+        });
+        let bugs = board.bugs.iter().map(|(job, failure)| (failure, ReplayToken::of(job).to_string()));
+        let (caught, total, runs, seconds) = (catches().count(), board.mutants.len(), board.runs, board.cpu_seconds);
+        if self.output == OutputFormat::Json {
+            let of_row = |row: &Vec<String>| json!({ "name": row[0], "caught_by": row[1], "where": row[4] });
+            return output::print_json(&json!({
+                "caught": caught,
+                "total": total,
+                "runs": runs,
+                "cpu_seconds": seconds,
+                "caught_within": marks.map(|(seconds, caught)| json!({ "cpu_seconds": seconds, "caught": caught })),
+                "mutants": rows.iter().map(of_row).collect::<Vec<_>>(),
+                "bugs": bugs.map(|(name, token)| json!({ "name": name, "replay": token })).collect::<Vec<_>>(),
+            }));
+        }
+        if !rows.is_empty() {
+            println!("{}", output::table(&["MUTANT", "CAUGHT BY", "CPU SECONDS", "RUNS SURVIVED", "WHERE"], &rows));
+        }
+        bugs.for_each(|(name, token)| println!("found {name} without a mutant: gregor sim replay {token}"));
+        marks.iter().for_each(|(seconds, caught)| println!("within {seconds:>5.0} CPU seconds: {caught}"));
+        println!("caught {caught} of {total} mutants in {runs} runs and {seconds:.0} CPU seconds");
+        Ok(())
+    }
+}
+
+/// Returns a mutant's row. It ends with the run that has caught the mutant, or else with its place in the code.
+fn row(name: &str, score: &MutantScore) -> Vec<String> {
+    let place = || auto::find(name).map(|it| format!("{}:{} {}", it.file, it.line, it.change)).unwrap_or_default();
+    let (failure, seconds, place) = match &score.catch {
+        Some(it) => (it.failure.clone(), format!("{:.0}", it.cpu_seconds), ReplayToken::of(&it.job).to_string()),
+        None => (String::new(), String::new(), place()),
+    };
+    vec![name.to_owned(), failure, seconds, score.survived_runs.to_string(), place]
+}
