@@ -14,7 +14,7 @@ pub mod traffic;
 
 use crate::{
     event::{
-        ClusterEvent, Impairment,
+        ClusterEvent,
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
@@ -310,12 +310,9 @@ impl Recording {
 
     fn simulator_event(&mut self, at: u64, event: &ClusterEvent, ledger: &Ledger) {
         match event {
-            ClusterEvent::Built { .. } | ClusterEvent::ClockSet { .. } => {}
+            ClusterEvent::Built { .. } | ClusterEvent::ClockSet { .. } | ClusterEvent::Stalled { .. } => {}
             ClusterEvent::FaultBegan { id, kind, what, impairs } => {
-                let nodes = match impairs {
-                    Impairment::Nodes(nodes) | Impairment::Stale(nodes) => nodes.clone(),
-                    Impairment::Link(one, other) => vec![*one, *other],
-                };
+                let nodes = impairs.hosts();
                 self.add(
                     at,
                     SIMULATOR,

@@ -34,6 +34,7 @@ mod external;
 mod findings;
 #[cfg(test)]
 mod history_edits;
+mod lasting_faults;
 #[cfg(test)]
 mod recount;
 mod result;
@@ -276,6 +277,9 @@ impl Runner {
             running.start_service(&mut self.cluster, service);
         }
         self.run_timeline().await;
+        if self.scenario.lasting_faults {
+            self.check_under_lasting_faults(&running).await;
+        }
         if self.has_violation() {
             return RunEnd::default();
         }

@@ -95,6 +95,8 @@ pub struct SimCluster {
     /// The clients that may stop for good, and have not.
     departures: SortedMap<i32, Departure>,
     blocks: SortedMap<(i32, i32), u32>,
+    /// The key from which the lasting delay of each link follows.
+    link_key: u64,
     link_delays: SortedMap<(i32, i32), Vec<u64>>,
     link_losses: SortedMap<(i32, i32), Vec<u64>>,
     bandwidths: SortedMap<(i32, i32), Vec<u64>>,
@@ -124,6 +126,7 @@ impl SimCluster {
     pub fn new(scenario: &Scenario, recorder: Option<Recorder>) -> Self {
         let (cluster, first_group) = (scenario.cluster.clone(), scenario.first_group());
         let mut world = Self { cluster, has_operator: scenario.stress, first_group, ..Self::default() };
+        world.link_key = simulation::draw("link-delays", 0, 0);
         world.shared.borrow_mut().recorder = recorder;
         let apis = scenario.condition_measures().filter_map(|measure| measure.api());
         world.shared.borrow_mut().awaited_apis = apis.collect();

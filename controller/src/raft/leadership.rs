@@ -101,7 +101,9 @@ impl LeadershipWatch {
         } else {
             (expiry.is_some(), expiry.map_or(NextChange::Acknowledgement, NextChange::Expiry))
         };
-        let leader = server.current_leader.filter(|leader| is_leader || *leader != server.id);
+        let leader = server.current_leader.filter(|leader| {
+            runtime::mutated!("deposed-controller-holds-brokers", is_leader || *leader != server.id, true)
+        });
         (Leadership { term: server.vote.leader_id.term(), leader, is_leader }, next)
     }
 }

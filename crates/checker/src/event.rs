@@ -15,7 +15,10 @@ pub use history::event::{
 pub use scenario::Budget;
 pub use tenant::{TenantEvent, TenantReply, TenantRequest};
 
-use protocol::ids::{Offset, TopicPartition};
+use protocol::{
+    api::ApiKey,
+    ids::{Offset, TopicPartition},
+};
 use runtime::observe::{Digest, Event};
 
 /// The lowest node id of a client.
@@ -28,9 +31,28 @@ pub enum Impairment {
     Nodes(Vec<i32>),
     /// The link between two nodes is impaired. Excluding either node is enough to work around it.
     Link(i32, i32),
-    /// The listed nodes are cut off from the others, but still answer clients. A client may get all its metadata from
-    /// them, and so never see a failover.
-    Stale(Vec<i32>),
+    /// The link between two nodes is slower by so many milliseconds.
+    Delay(i32, i32, u64),
+    /// No message passes these links, which impairs the listed nodes.
+    Cut(Vec<i32>, Vec<(i32, i32)>),
+    /// A node's requests or responses of one API are late.
+    Messages(i32, ApiKey),
+}
+
+impl Impairment {
+    /// Returns the impaired nodes and clients, or the two ends of the link.
+    pub fn hosts(&self) -> Vec<i32> {
+        match self {
+            Self::Nodes(nodes) | Self::Cut(nodes, _) => nodes.clone(),
+            Self::Link(one, other) | Self::Delay(one, other, _) => vec![*one, *other],
+            Self::Messages(node, _) => vec![*node],
+        }
+    }
+
+    /// Returns whether only one link is impaired, and not the hosts at its ends.
+    pub fn is_link(&self) -> bool {
+        matches!(self, Self::Link(..) | Self::Delay(..))
+    }
 }
 
 /// An event of the simulated cluster: a fault, an operator action, or a node lifecycle change.
@@ -145,6 +167,11 @@ pub enum ClusterEvent {
         /// The node's id in the cluster.
         broker: i32,
     },
+    /// A healthy core has not served its clients in time, while the faults outside it stayed in place.
+    Stalled {
+        /// What has made no progress, and under which faults.
+        what: String,
+    },
     /// All faults are healed. From here on only liveness is checked.
     Healed,
     /// The cluster has fully recovered.
@@ -170,6 +197,7 @@ impl Event for ClusterEvent {
             Self::Exited { .. } => "node-exited",
             Self::Stopped { .. } => "stopped",
             Self::Started { .. } => "started",
+            Self::Stalled { .. } => "stalled",
             Self::Healed => "healed",
             Self::Settled => "settled",
         }
@@ -185,16 +213,11 @@ impl Event for ClusterEvent {
             Self::FaultBegan { id, kind, impairs, what: _ } => {
                 into.u64(u64::from(*id));
                 into.str(kind);
-                match impairs {
-                    Impairment::Nodes(nodes) | Impairment::Stale(nodes) => {
-                        into.u64(nodes.len() as u64);
-                        nodes.iter().for_each(|id| into.i64(i64::from(*id)));
-                    }
-                    Impairment::Link(one, other) => {
-                        into.i64(i64::from(*one));
-                        into.i64(i64::from(*other));
-                    }
+                let hosts = impairs.hosts();
+                if !impairs.is_link() {
+                    into.u64(hosts.len() as u64);
                 }
+                hosts.iter().for_each(|id| into.i64(i64::from(*id)));
             }
             Self::FaultEnded { id, kind } => {
                 into.u64(u64::from(*id));
@@ -227,7 +250,7 @@ impl Event for ClusterEvent {
             | Self::Exited { broker, .. }
             | Self::Stopped { broker }
             | Self::Started { broker } => into.i64(i64::from(*broker)),
-            Self::Healed | Self::Settled => {}
+            Self::Stalled { what: _ } | Self::Healed | Self::Settled => {}
         }
     }
 }

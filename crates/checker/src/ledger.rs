@@ -36,6 +36,7 @@ mod exemptions;
 mod groups;
 mod guarantees;
 mod health;
+mod healthy_core;
 mod locations;
 mod logs;
 mod losses;
@@ -58,6 +59,7 @@ pub use coordinators::{TransactionLogs, TransactionTransition, is_in_progress};
 pub use exemptions::Exemption;
 pub use groups::{BatchContents, GroupLogs, LoggedOffset};
 pub use health::{AFTERMATH_MAX, Health, NEVER, SECOND};
+pub use healthy_core::{BACKOFF, CoreStatus, LastingFaults};
 pub use locations::{LogLocations, RoutedEvent};
 pub use reads::GroupReads;
 pub use sent::{SentRecord, SentRecords};
@@ -233,6 +235,8 @@ pub struct Ledger {
     pub access: AccessHistory,
     /// The disturbances of nodes and links, from which deadlines count.
     pub health: Health,
+    /// The faults that are in progress or have just ended.
+    obstacles: Vec<healthy_core::Obstacle>,
     /// The requests of well-behaved clients.
     pub sessions: ClientSessions,
     /// The records that group members have read.
@@ -267,6 +271,7 @@ impl Ledger {
             AnyEvent::Controller(event) => self.controller_event(observed.broker, event),
             AnyEvent::Simulator(event) => {
                 self.check_guarantees(event);
+                self.track_obstacles(event);
                 self.world_event(event);
             }
             AnyEvent::Client(event) => {
@@ -398,6 +403,7 @@ impl Ledger {
             ClusterEvent::FutureLog { .. }
             | ClusterEvent::Exited { .. }
             | ClusterEvent::NodeLost { .. }
+            | ClusterEvent::Stalled { .. }
             | ClusterEvent::Healed
             | ClusterEvent::Settled => {}
         }

@@ -121,6 +121,10 @@ pub struct ClusterSpec {
     pub secured: bool,
     /// The lowest and the highest one-way network delay, in microseconds. The default is `[100, 1000]`.
     pub delay_us: (u64, u64),
+    /// For gregor's own use: each link has a further one-way delay of up to this much, which the seed chooses and which
+    /// lasts for the whole run. The default is none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub link_delay_max: TimeSpan,
     /// Server properties, which override those of `config`.
     #[serde(skip_serializing_if = "is_default")]
     pub properties: PropertyMap,
@@ -153,6 +157,7 @@ impl Default for ClusterSpec {
             log_directories: 1,
             secured: false,
             delay_us: (100, 1000),
+            link_delay_max: TimeSpan::default(),
             properties: PropertyMap::new(),
             node_properties: SortedMap::new(),
         }
@@ -301,7 +306,7 @@ impl ClusterSpec {
             own.get(RACK_PROPERTY).map_or(Ok(()), |rack| check_rack(RACK_PROPERTY, rack)).map_err(at)?;
             check_values(own).map_err(at)?;
         }
-        let least_ms = ELECTION_DELAYS * self.rack_delay.0.as_millis() as u64;
+        let least_ms = ELECTION_DELAYS * (self.rack_delay.0 + self.link_delay_max.0).as_millis() as u64;
         if least_ms > 0 && self.initial_voters().len() > 1 && self.longest(ELECTION_TIMEOUT) < least_ms {
             let message = format!("the controllers could elect no leader: write {ELECTION_TIMEOUT} = {least_ms}");
             return fail("rack_delay", format!("{message} in the cluster's properties, or lower 'rack_delay'"));

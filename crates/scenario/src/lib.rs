@@ -84,6 +84,10 @@ pub struct Scenario {
     /// operator requests unclean elections for partitions that stay offline.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stress: bool,
+    /// For gregor's own use: after the timeline, the faults that leave a healthy core stay in place until every client
+    /// has made progress.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lasting_faults: bool,
     /// For gregor's own use: present if `gregor sim sweep` generated the timeline. Every step is then optional, the
     /// fault budget may withhold it, and no outcome has a default expectation.
     #[serde(default, skip_serializing_if = "Option::is_none")]

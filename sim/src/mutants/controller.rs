@@ -111,6 +111,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "deposed-controller-holds-brokers",
+        source: "KIP-595, check quorum",
+        about: "a controller that has lost its majority still names itself as the leader",
+        expected: &["progress_under_minority_fault"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "mixed-histories",
         source: "KafkaRaftClient.handleFetchRequest, diverging epoch",
         about: "restored controllers send their records to a broker whose metadata has diverged",

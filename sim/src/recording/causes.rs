@@ -3,7 +3,7 @@
 
 use crate::{
     event::{
-        ClientEvent, ClusterEvent, DiskChange, Impairment, MemberAction, MemberEvent,
+        ClientEvent, ClusterEvent, DiskChange, MemberAction, MemberEvent,
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
@@ -221,10 +221,7 @@ impl Causes {
         let hosted = |id: &i32| ledger.nodes.get(&BrokerId(*id)).into_iter().flat_map(|node| node.replicas.keys());
         let (broker, cause, from, partitions): (_, _, _, Vec<TopicPartition>) = match event {
             ClusterEvent::FaultBegan { id, kind, what, impairs } => {
-                let nodes = match impairs {
-                    Impairment::Nodes(nodes) | Impairment::Stale(nodes) => nodes.clone(),
-                    Impairment::Link(one, other) => vec![*one, *other],
-                };
+                let nodes = impairs.hosts();
                 self.faults.insert(*id, FaultSpan { kind, what: what.clone(), nodes, from: at, to: u64::MAX });
                 return;
             }

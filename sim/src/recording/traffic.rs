@@ -7,7 +7,7 @@
 use super::messages::{FlowId, MessageHeader, MessageParser, api_name};
 use crate::{
     event::{
-        ClusterEvent, FIRST_CLIENT, Impairment,
+        ClusterEvent, FIRST_CLIENT,
         observed::{AnyEvent, ObservedEvent},
     },
     ledger::Ledger,
@@ -139,11 +139,9 @@ impl TrafficMeter {
     pub fn observe(&mut self, observed: &ObservedEvent<'_>, ledger: &Ledger) {
         let mut is_new_controller = false;
         match observed.event {
-            AnyEvent::Simulator(ClusterEvent::FaultBegan {
-                id,
-                impairs: Impairment::Nodes(nodes) | Impairment::Stale(nodes),
-                ..
-            }) => drop(self.faults.insert(*id, nodes.clone())),
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { id, impairs, .. }) if !impairs.is_link() => {
+                drop(self.faults.insert(*id, impairs.hosts()))
+            }
             AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => drop(self.faults.remove(id)),
             AnyEvent::Controller(ControllerEvent::Activated { term }) => {
                 let activated = Some((*term, observed.broker.0));

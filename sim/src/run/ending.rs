@@ -17,7 +17,7 @@ use scenario::{AdminOperation, TopicSpec, Workload, WorkloadKind};
 
 /// How long a client may take to make progress once the cluster has recovered. It exceeds the sum of a session timeout,
 /// a rebalance and the longest retry backoff.
-const PROGRESS_TIMEOUT_NS: u64 = 40_000_000_000;
+pub(super) const PROGRESS_TIMEOUT_NS: u64 = 40_000_000_000;
 /// How long the operator waits before electing leaders uncleanly.
 const OPERATOR_DELAY_NS: u64 = 5_000_000_000;
 /// How long a partition may stay without a leader in an otherwise healthy cluster before it counts as offline.
@@ -158,8 +158,7 @@ impl Runner {
     /// processed a new record from each, every transactional client has committed a new record, and every running node
     /// responds to a new client.
     async fn await_progress(&mut self, running: &mut RunningClients, suffix: &str) -> Result<(), AbortReason> {
-        self.cluster.shared().borrow_mut().liveness.begin();
-        let (began_at, written) = (now_ns(), self.committed_ends());
+        let (began_at, written) = (now_ns(), self.begin_progress_check());
         while let Some(why) = self.stalled_client(running, &written).or_else(|| self.stalled_transaction(running)) {
             self.tick_or_fail(began_at + PROGRESS_TIMEOUT_NS + self.allowance_ns(), || format!("{why}{suffix}"))
                 .await?;
@@ -177,8 +176,9 @@ impl Runner {
         self.unless_violated(sleep_until_ns(now_ns() + TICK_NS)).await
     }
 
-    /// Returns the end offset of each partition's committed log.
-    fn committed_ends(&self) -> SortedMap<TopicPartition, Offset> {
+    /// Counts only new records as progress, and returns the end offset of each partition's committed log.
+    pub(super) fn begin_progress_check(&self) -> SortedMap<TopicPartition, Offset> {
+        self.cluster.shared().borrow_mut().liveness.begin();
         self.cluster.ledger().committed.iter().map(|(tp, committed)| (*tp, committed.log.end())).collect()
     }
 
@@ -195,7 +195,11 @@ impl Runner {
     /// read everything that was written. The clients of a topic are not checked while one of its partitions is
     /// offline, because requests that wait for that partition may block the others. A slow group may have a long
     /// backlog before any new record, so `groups_skip_nothing` checks instead that it is not stuck.
-    fn stalled_client(&self, running: &RunningClients, written: &SortedMap<TopicPartition, Offset>) -> Option<String> {
+    pub(super) fn stalled_client(
+        &self,
+        running: &RunningClients,
+        written: &SortedMap<TopicPartition, Offset>,
+    ) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
         let (ledger, survivors): (_, &ClientLiveness) = (&shared.checker.ledger, &shared.liveness);
@@ -263,7 +267,7 @@ impl Runner {
     }
 
     /// Describes a `transact` client, or a pipeline with new input, that has committed no new record.
-    fn stalled_transaction(&self, running: &RunningClients) -> Option<String> {
+    pub(super) fn stalled_transaction(&self, running: &RunningClients) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
         if !self.expects_transactions_to_end() {

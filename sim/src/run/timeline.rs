@@ -19,9 +19,9 @@ use scenario::{
 
 /// A fault in progress.
 pub(super) struct BegunFault {
-    id: u32,
-    kind: &'static str,
-    fault: Fault,
+    pub id: u32,
+    pub kind: &'static str,
+    pub fault: Fault,
 }
 
 /// An admin operation that has been sent.

@@ -152,7 +152,10 @@ impl Fault {
     }
 
     /// Blocks links, each from its first host to its second, until the fault ends.
-    fn blocking(self, cluster: &mut SimCluster, links: Vec<(i32, i32)>) -> Self {
+    fn blocking(mut self, cluster: &mut SimCluster, links: Vec<(i32, i32)>) -> Self {
+        if let Impairment::Nodes(nodes) = self.impairs {
+            self.impairs = Impairment::Cut(nodes, links.clone());
+        }
         links.iter().for_each(|(from, to)| cluster.block(*from, *to));
         self.healed_by(move |cluster| links.iter().for_each(|(from, to)| cluster.unblock(*from, *to)))
     }

@@ -100,7 +100,9 @@ impl SimCluster {
         let (least, longest) = self.cluster.delay_us;
         let is_remote = self.rack(from).zip(self.rack(to)).is_some_and(|(one, other)| one != other);
         let distance = if is_remote { self.cluster.rack_delay.0 } else { Duration::ZERO };
-        let extra = distance + Duration::from_millis(most(&self.link_delays).unwrap_or(0));
+        let draw = simulation::prf(self.link_key, &[from.min(to) as u64, from.max(to) as u64]);
+        let own = Duration::from_nanos(draw % (self.cluster.link_delay_max.nanos() + 1));
+        let extra = distance + own + Duration::from_millis(most(&self.link_delays).unwrap_or(0));
         let config = net::LinkConfig {
             delay: net::LinkDelay::Uniform(
                 extra + Duration::from_micros(least),

@@ -34,6 +34,9 @@ const SLACK: u64 = 3 * SECOND / 2;
 const WAITS: [&str; 3] = ["replica.fetch.wait.max.ms", "replica.fetch.backoff.ms", "group.initial.rebalance.delay.ms"];
 /// The number of network delays by which a deadline is extended as well.
 const DELAYS_MAX: u64 = 20;
+/// The timeouts of failure detection. A delay impairs no link if [`DELAYS_MAX`] of them fit into each.
+const TIMEOUTS: [&str; 3] =
+    ["controller.quorum.election.timeout.ms", "broker.session.timeout.ms", "replica.lag.time.max.ms"];
 /// The kind of disturbance of a node whose process does not run.
 const DOWN: &str = "down";
 /// The kind of disturbance of a node whose clocks are ahead, behind, too fast or too slow.
@@ -63,8 +66,9 @@ impl Disturbance {
     fn affects(&self, nodes: &[BrokerId]) -> bool {
         let has = |id: &i32| nodes.contains(&BrokerId(*id));
         match &self.impairs {
-            Impairment::Nodes(ids) | Impairment::Stale(ids) => ids.iter().any(has),
-            Impairment::Link(one, other) => has(one) && has(other),
+            Impairment::Nodes(ids) | Impairment::Cut(ids, _) => ids.iter().any(has),
+            Impairment::Link(one, other) | Impairment::Delay(one, other, _) => has(one) && has(other),
+            Impairment::Messages(id, _) => has(id),
         }
     }
 
@@ -83,6 +87,10 @@ pub struct Health {
     cluster: ClusterSpec,
     /// The sum of [`WAITS`] and of the network's delays.
     waits: u64,
+    /// The longest delay that impairs no link.
+    slight_delay_max: u64,
+    /// The longest such delay that a fault has added.
+    added_delay: u64,
     /// How much longer than usual the run's timeouts can make the effects of a fault last.
     allowance: u64,
     /// The time until which `buggify!` injects errors.
@@ -102,7 +110,7 @@ pub struct Health {
     /// The active controller, and since when it has been.
     pub active_controller: Option<(BrokerId, u64)>,
     /// The nodes that have acted as controllers.
-    voters: SortedSet<BrokerId>,
+    pub(super) voters: SortedSet<BrokerId>,
     /// When the metadata of each partition, or its leader's view of the ISR, last changed.
     changed_at: SortedMap<TopicPartition, u64>,
     /// The leader's log end offset at each follower's last fetch, and when a fetch last reached the one before.
@@ -128,8 +136,10 @@ fn value_at<T: Copy>(history: Option<&Vec<(u64, T)>>, at: u64) -> Option<T> {
 impl Health {
     pub(super) fn configure(&mut self, scenario: &Scenario) {
         self.cluster = scenario.cluster.clone();
-        let delays = DELAYS_MAX * (self.cluster.delay_us.1 * 1_000 + self.cluster.rack_delay.nanos());
+        let delays = DELAYS_MAX
+            * (self.cluster.delay_us.1 * 1_000 + self.cluster.rack_delay.nanos() + self.cluster.link_delay_max.nanos());
         self.waits = delays + WAITS.iter().map(|name| self.timeout(name)).sum::<u64>();
+        self.slight_delay_max = TIMEOUTS.iter().map(|name| self.timeout(name) / DELAYS_MAX).min().unwrap_or(0);
         self.replica_lag_max = self.timeout("replica.lag.time.max.ms");
         self.allowance = scenario.failover_allowance().as_nanos() as u64;
         let of_nodes = self.cluster.nodes().into_iter().map(|id| self.cluster.properties_of(id));
@@ -151,6 +161,18 @@ impl Health {
         let is_periodic = |id| self.cluster.properties_of(id).get("gregor.fast.failover.enable").is_some_and(is_off);
         let session = self.timeout("broker.session.timeout.ms");
         if self.cluster.nodes().into_iter().any(is_periodic) { session + session / 8 } else { session }
+    }
+
+    /// Returns how long it takes to notice the failure of the active controller, and that of a broker or a follower.
+    pub fn detection_times(&self) -> (u64, u64) {
+        let of_broker = self.fencing_time().max(self.replica_lag_max * 3 / 2);
+        (self.timeout("controller.quorum.fetch.timeout.ms"), of_broker + self.timeout("broker.heartbeat.interval.ms"))
+    }
+
+    /// Returns the delay that a fault adds to a link, if it is too small against the timeouts to impair it.
+    pub(super) fn slight_delay(&self, impairs: &Impairment) -> Option<u64> {
+        let Impairment::Delay(_, _, delay_ms) = impairs else { return None };
+        Some(delay_ms * 1_000_000).filter(|delay| *delay <= self.slight_delay_max)
     }
 
     /// Returns the time since which nothing has disturbed these nodes or the links between them. It may be ahead.
@@ -196,7 +218,10 @@ impl Health {
     fn cluster_event(&mut self, event: &ClusterEvent, now: u64) {
         match event {
             ClusterEvent::FaultBegan { id, kind, impairs, .. } if !CLIENT_ENDS.contains(kind) => {
-                self.begin(Some(*id), kind, impairs.clone(), now);
+                match self.slight_delay(impairs) {
+                    Some(delay) => self.added_delay = self.added_delay.max(delay),
+                    None => self.begin(Some(*id), kind, impairs.clone(), now),
+                }
                 self.has_corruption |= DAMAGING.contains(kind);
             }
             ClusterEvent::Corrupted { .. } => self.has_corruption = true,
@@ -320,7 +345,7 @@ impl Ledger {
 
     /// Returns the time by which every deadline is extended.
     pub fn slack(&self) -> u64 {
-        SLACK + self.health.waits
+        SLACK + self.health.waits + DELAYS_MAX * self.health.added_delay
     }
 
     /// Returns the image that a broker had published at the time `at`, if it had one that is still kept.

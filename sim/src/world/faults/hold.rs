@@ -7,7 +7,7 @@
 //! It also arrives if its sender has crashed meanwhile.
 
 use super::{BeginResult, Fault, FaultKind, FaultTarget};
-use crate::event::FIRST_CLIENT;
+use crate::event::{FIRST_CLIENT, Impairment};
 use crate::world::{SimCluster, Strength};
 use protocol::api::{self, ApiKey};
 use runtime::hold::HoldPoint;
@@ -56,6 +56,9 @@ fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>, at: HoldPoint) -> Be
         Some(client) => format!("client {}", client - FIRST_CLIENT),
         None => node.to_string(),
     };
-    let fault = Fault::on_node(node, format!("hold {} {direction} of {host} for {delay_ms} ms", name(api)));
+    let fault = Fault::new(
+        Impairment::Messages(node, api),
+        format!("hold {} {direction} of {host} for {delay_ms} ms", name(api)),
+    );
     Ok(fault.healed_by(move |cluster| cluster.hold(node, at, api, Strength::Remove(delay_ms))))
 }

@@ -18,7 +18,7 @@ fn begin(cluster: &mut SimCluster, mut target: FaultTarget<'_>) -> BeginResult {
     }
     let description = format!("isolate {}", nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
     let impairs = match target.clients {
-        ClientSplit::All => Impairment::Stale(nodes),
+        ClientSplit::All => Impairment::Nodes(nodes),
         ClientSplit::Half => Impairment::Nodes(cluster.clients().filter(|id| id % 2 == 0).chain(nodes).collect()),
     };
     Ok(Fault::new(impairs, description).blocking(cluster, cuts))

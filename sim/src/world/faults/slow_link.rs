@@ -1,6 +1,7 @@
 //! High network latency from one node to another.
 
 use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use crate::event::Impairment;
 use crate::world::{SimCluster, Strength};
 
 /// The `slow-link` fault, which affects one direction of a link.
@@ -9,6 +10,6 @@ pub const KIND: FaultKind = FaultKind { name: "slow-link", begin, strength: Some
 fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     let (node, peer, delay_ms) = (target.node, target.peer(cluster), target.magnitude());
     cluster.delay_link(node, peer, Strength::Add(delay_ms));
-    let fault = Fault::on_link(node, peer, format!("{delay_ms} ms from {node} to {peer}"));
+    let fault = Fault::new(Impairment::Delay(node, peer, delay_ms), format!("{delay_ms} ms from {node} to {peer}"));
     Ok(fault.healed_by(move |cluster| cluster.delay_link(node, peer, Strength::Remove(delay_ms))))
 }

@@ -3,7 +3,7 @@
 //! fault on that broker, and the quorum can decide.
 
 use super::{Schedule, overdue};
-use crate::event::{ClusterEvent, Impairment};
+use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use collections::SortedMap;
 use protocol::ids::BrokerId;
@@ -52,10 +52,7 @@ impl Check for HungDirectoriesFail {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind, impairs, .. }) => {
-                let nodes = match impairs {
-                    Impairment::Nodes(nodes) | Impairment::Stale(nodes) => nodes.clone(),
-                    Impairment::Link(one, other) => vec![*one, *other],
-                };
+                let nodes = impairs.hosts();
                 let directories_max = ["disk-hang", "directory-hang"].iter().position(|hang| hang == kind);
                 self.faults.insert(*id, ActiveFault { nodes, directories_max });
                 self.changed_at = observed.at;
@@ -88,7 +85,7 @@ mod tests {
             if let Record::RegisterBroker { directories, .. } = &mut registration {
                 directories.extend((1..=count).map(|id| DirectoryId(uuid::Uuid::from_u128(id << 64))));
             }
-            let (kind, impairs) = ("directory-hang", Impairment::Nodes(vec![3]));
+            let (kind, impairs) = ("directory-hang", crate::event::Impairment::Nodes(vec![3]));
             let fixture = Fixture::new(INVARIANT).cluster().record(registration);
             let fixture = fixture.observe(2, AnyEvent::Controller(&ControllerEvent::Voting));
             let fixture = fixture.observe(1, AnyEvent::Controller(&ControllerEvent::Activated { term: 1 }));

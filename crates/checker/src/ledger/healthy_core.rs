@@ -1,0 +1,321 @@
+//! Pure. The healthy core: the nodes with which a partition must serve its clients, whatever happens to the others.
+//!
+//! A core is a majority of the voters and `min.insync.replicas` of the replicas, one of which can be elected, with no
+//! fault on them or on a link between them. As in Kafka, a node loses its role only if it is cut off: the active
+//! controller from its majority, and a leader from the active controller. The core therefore needs working links to
+//! both while they keep their roles, and a client needs one to the leader.
+
+use super::{Ledger, NEVER, SECOND};
+use crate::event::{ClusterEvent, FIRST_CLIENT, Impairment};
+use metadata::image::PartitionImage;
+use protocol::{
+    api,
+    ids::{BrokerId, TopicPartition},
+};
+
+/// The longest client backoff before a retry, in nanoseconds: `reconnect.backoff.max.ms` plus `retry.backoff.max.ms`,
+/// each with its jitter. A node that is back for less time may never receive a request.
+pub const BACKOFF: u64 = 5 * SECOND / 2;
+/// The faults that make a log directory fail, whose partitions a running broker then gives up.
+const FAILING: [&str; 4] = ["directory-offline", "directory-unreadable", "directory-left-out", "disk-offline"];
+
+/// A fault, as what it takes away from a core.
+#[derive(Clone, Debug)]
+pub(super) struct Obstacle {
+    /// The id of the fault, or `None` for a lost node.
+    id: Option<u32>,
+    kind: &'static str,
+    nodes: Vec<BrokerId>,
+    /// The faulty links, each in both directions.
+    links: Vec<(BrokerId, BrokerId)>,
+    /// Whether no message passes these links.
+    is_cut: bool,
+    /// Whether it delays the AlterPartition requests of its node, which must not change an ISR alone (KIP-497).
+    freezes_isr: bool,
+    began_at: u64,
+    ended_at: u64,
+}
+
+/// How soon a partition can serve a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CoreStatus {
+    /// It has no healthy core.
+    Missing,
+    /// A replica of the core has to catch up, or the client has to get past a broker with stale metadata.
+    CatchingUp,
+    /// It needs at most a failover.
+    Ready,
+}
+
+/// The faults that can stay for good while every client makes progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LastingFaults {
+    /// Their ids. There are none unless one of them impairs a node or a link.
+    pub ids: Vec<u32>,
+    /// When the last of them began, in nanoseconds.
+    pub since: u64,
+}
+
+/// The cluster under some of its faults.
+struct Faulted<'a> {
+    ledger: &'a Ledger,
+    obstacles: Vec<&'a Obstacle>,
+}
+
+/// Returns whether the nodes in `outside` and one end of each link leave a core. Each set can spare so many nodes.
+fn leaves_core(sets: &[(&[BrokerId], usize)], outside: &[BrokerId], links: &[(BrokerId, BrokerId)]) -> bool {
+    let is_inside = |id: &BrokerId| !outside.contains(id) && sets.iter().any(|(set, _)| set.contains(id));
+    sets.iter().all(|(set, spare)| set.iter().filter(|id| outside.contains(id)).count() <= *spare)
+        && (links.iter().find(|(one, other)| is_inside(one) && is_inside(other))).is_none_or(|(one, other)| {
+            [one, other].iter().any(|id| leaves_core(sets, &[outside, &[**id]].concat(), links))
+        })
+}
+
+impl Faulted<'_> {
+    fn links(&self) -> impl Iterator<Item = (BrokerId, BrokerId)> {
+        self.obstacles.iter().flat_map(|it| &it.links).copied()
+    }
+
+    /// Returns the hosts to which this one has a faulty link.
+    fn peers(&self, host: Option<BrokerId>) -> impl Iterator<Item = BrokerId> {
+        self.links().filter(move |(from, _)| Some(*from) == host).map(|(_, to)| to)
+    }
+
+    fn is_silent(&self, node: BrokerId) -> bool {
+        let is_down = self.ledger.nodes.get(&node).is_some_and(|node| !node.running);
+        self.obstacles.iter().any(|it| it.nodes.contains(&node) && (is_down || it.kind == "pause"))
+    }
+
+    fn may_reach(&self, from: BrokerId, to: BrokerId) -> bool {
+        let is_cut = self.obstacles.iter().any(|it| it.is_cut && it.links.contains(&(from, to)));
+        !is_cut && !self.is_silent(from) && !self.is_silent(to)
+    }
+
+    fn may_reach_majority(&self, node: BrokerId) -> bool {
+        let lost = self.ledger.health.voters.iter().filter(|voter| !self.may_reach(node, **voter));
+        !self.is_silent(node) && 2 * lost.count() < self.ledger.controllers
+    }
+
+    /// Returns the active controller, unless it must be replaced.
+    fn controller(&self) -> Option<BrokerId> {
+        self.ledger.health.active_controller.map(|(id, _)| id).filter(|id| self.may_reach_majority(*id))
+    }
+
+    fn may_keep_session(&self, broker: BrokerId) -> bool {
+        self.controller().map_or_else(|| self.may_reach_majority(broker), |active| self.may_reach(broker, active))
+    }
+
+    /// Returns whether a partition has a core. With `may_catch_up`, replicas outside the ISR can belong to it.
+    fn has_core(&self, tp: TopicPartition, state: &PartitionImage, may_catch_up: bool) -> bool {
+        let (ledger, controller) = (self.ledger, self.controller());
+        let leader = state.leader.filter(|id| self.may_keep_session(*id));
+        let mut outside: Vec<_> = self.obstacles.iter().flat_map(|it| &it.nodes).copied().collect();
+        outside.extend(self.peers(controller));
+        outside.extend(self.peers(leader).filter(|id| Some(*id) != controller && state.replicas.contains(id)));
+        // To catch up, a voter may need all the others, and so may a corrupt replica.
+        let is_whole = self.obstacles.is_empty();
+        let votes = |id: &BrokerId| is_whole || !ledger.catching_up.contains(id);
+        let voters: Vec<_> = ledger.health.voters.iter().copied().filter(votes).collect();
+        let minority = ledger.controllers.saturating_sub(1) / 2;
+        let counts =
+            |id: &BrokerId| state.isr.contains(id) || may_catch_up && (is_whole || !ledger.is_corrupt(*id, tp));
+        let replicas: Vec<_> = state.replicas.iter().copied().filter(counts).collect();
+        let min_isr = ledger.effective_min_isr(tp).max(ledger.min_isr.get(&tp).copied().unwrap_or(1));
+        let spare_voters = minority.checked_sub(ledger.health.voters.len() - voters.len());
+        let Some((spare_voters, spare)) = spare_voters.zip(replicas.len().checked_sub(min_isr)) else { return false };
+        // Without an ISR and an ELR, the election compares the logs of all replicas (KIP-966).
+        let electable = [&state.isr[..], &state.elr[..]].concat();
+        let candidates = electable.len().checked_sub(1).map_or((&state.replicas[..], 0), |it| (&electable[..], it));
+        let is_frozen = self.obstacles.iter().any(|it| it.freezes_isr && it.nodes == leader.as_slice());
+        let stays = |id: &BrokerId| {
+            Some(*id) == leader
+                || state.isr.contains(id) && !outside.contains(id) && self.peers(leader).all(|it| it != *id)
+        };
+        let sets = [(&voters[..], spare_voters), (&replicas[..], spare), candidates];
+        !ledger.is_exposed(tp)
+            && (!is_frozen || state.replicas.iter().all(stays))
+            && leaves_core(&sets, &outside, &Vec::from_iter(self.links()))
+    }
+
+    fn status(&self, tp: TopicPartition, client: BrokerId) -> CoreStatus {
+        let ledger = self.ledger;
+        let Some(state) = ledger.image.partition(tp) else { return CoreStatus::Missing };
+        let is_impaired = |id: BrokerId| self.obstacles.iter().any(|it| it.nodes.contains(&id));
+        let leader = state.leader.filter(|id| self.may_keep_session(*id));
+        // The metadata of the brokers that may get no updates, but answer this client.
+        let views = || {
+            let brokers = ledger.image.brokers().map(|(id, _)| id).filter(|id| self.may_reach(client, *id));
+            let faulty = brokers.filter(|id| is_impaired(*id) || self.peers(Some(*id)).next().is_some());
+            faulty.map(|id| ledger.image_of(id))
+        };
+        // A client asks only the brokers that its metadata lists, and so may never leave one that omits the leader.
+        let is_misled =
+            views().any(|view| view.partition(tp).is_none() || leader.is_some_and(|id| !view.is_active(id)));
+        let is_current = views().all(|view| view.partition(tp).is_some_and(|it| it.leader == state.leader));
+        let mut configs = ledger.image.configs.iter().flat_map(|(_, configs)| configs.keys());
+        if is_impaired(client) || is_misled || self.peers(leader).any(|id| id == client) {
+            CoreStatus::Missing
+        } else if is_current && self.has_core(tp, state, false) {
+            CoreStatus::Ready
+        } else if self.has_core(tp, state, !configs.any(|name| name.ends_with("replication.throttled.rate"))) {
+            CoreStatus::CatchingUp
+        } else {
+            CoreStatus::Missing
+        }
+    }
+
+    /// Returns whether every partition has a core, and no client has to wait for a host that stays slow or out of
+    /// reach: a consumer may read from any member of an ISR, and a transaction spans the leaders.
+    fn serves_all(&self, has_transactions: bool) -> bool {
+        let partitions = || self.ledger.image.partitions();
+        let is_client = |id: &BrokerId| id.0 >= FIRST_CLIENT;
+        let leads = |id: &BrokerId| self.may_keep_session(*id) && partitions().any(|(_, it)| it.leader == Some(*id));
+        let serves = |id: &BrokerId| self.may_keep_session(*id) && self.ledger.image.is_active(*id);
+        let is_needed = |id: &BrokerId| is_client(id) || serves(id) || self.controller() == Some(*id);
+        let delays = |it: &&Obstacle| {
+            let matters = |(one, other): &(BrokerId, BrokerId)| match it.is_cut {
+                true => is_client(one) && serves(other) || has_transactions && leads(one) && leads(other),
+                false => is_needed(one) && is_needed(other),
+            };
+            it.links.iter().any(matters) || !FAILING.contains(&it.kind) && it.nodes.iter().any(is_needed)
+        };
+        !self.obstacles.iter().any(delays)
+            && partitions().all(|(tp, _)| self.status(tp, BrokerId::NONE) != CoreStatus::Missing)
+    }
+}
+
+impl Ledger {
+    pub(super) fn track_obstacles(&mut self, event: &ClusterEvent) {
+        let now = self.now;
+        self.obstacles.retain(|it| now <= it.ended_at + BACKOFF);
+        let (id, kind, impairs) = match event {
+            ClusterEvent::FaultBegan { id, kind, impairs, .. } => (Some(*id), *kind, impairs),
+            ClusterEvent::NodeLost { broker } => (None, "node-loss", &Impairment::Nodes(vec![*broker])),
+            ClusterEvent::FaultEnded { id, .. } => {
+                let ended = self.obstacles.iter_mut().filter(|it| it.id == Some(*id));
+                return ended.for_each(|it| (it.ended_at, it.is_cut) = (now, false));
+            }
+            _ => return,
+        };
+        let (nodes, links) = match impairs {
+            _ if self.health.slight_delay(impairs).is_some() => (Vec::new(), Vec::new()),
+            Impairment::Nodes(nodes) if nodes.is_empty() => return,
+            Impairment::Nodes(_) | Impairment::Messages(..) => (impairs.hosts(), Vec::new()),
+            Impairment::Link(one, other) | Impairment::Delay(one, other, _) => (Vec::new(), vec![(*one, *other)]),
+            Impairment::Cut(_, links) => (Vec::new(), links.clone()),
+        };
+        self.obstacles.push(Obstacle {
+            id,
+            kind,
+            nodes: nodes.into_iter().map(BrokerId).collect(),
+            links: links
+                .into_iter()
+                .flat_map(|(a, b)| [(BrokerId(a), BrokerId(b)), (BrokerId(b), BrokerId(a))])
+                .collect(),
+            is_cut: matches!(impairs, Impairment::Cut(..)) || ["partition", "one-way-cut", "clog"].contains(&kind),
+            freezes_isr: matches!(impairs, Impairment::Messages(_, api::ALTER_PARTITION)),
+            began_at: now,
+            ended_at: if kind == "reset" { now } else { NEVER },
+        });
+    }
+
+    /// Returns how soon a partition can serve a client at the time `at`. A fault counts for [`BACKOFF`] after its end.
+    pub fn core_status(&self, tp: TopicPartition, client: BrokerId, at: u64) -> CoreStatus {
+        let obstacles = self.obstacles.iter().filter(|it| at <= it.ended_at + BACKOFF).collect();
+        Faulted { ledger: self, obstacles }.status(tp, client)
+    }
+
+    /// Chooses a core that serves all clients, and returns as many of the `candidates` as it can that do not touch it.
+    pub fn faults_outside_core(&self, candidates: &[u32], has_transactions: bool) -> LastingFaults {
+        let all = self.obstacles.iter().filter(|it| it.id.is_none_or(|id| candidates.contains(&id)));
+        let (lost, rest): (Vec<_>, Vec<_>) = all.partition(|it| it.id.is_none());
+        let mut faulted = Faulted { ledger: self, obstacles: lost };
+        // The faults of one step stay together, because only all of its cuts may take a role from a node.
+        for step in rest.chunk_by(|one, next| (one.kind, one.began_at) == (next.kind, next.began_at)) {
+            let before = faulted.obstacles.len();
+            faulted.obstacles.extend(step);
+            if !faulted.serves_all(has_transactions) {
+                faulted.obstacles.truncate(before);
+            }
+        }
+        let kept = || faulted.obstacles.iter().filter(|it| it.id.is_some());
+        let since = kept().filter(|it| !it.nodes.is_empty() || !it.links.is_empty()).map(|it| it.began_at).max();
+        since.map(|since| LastingFaults { ids: kept().filter_map(|it| it.id).collect(), since }).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CoreStatus::*, *};
+    use crate::{
+        event::observed::AnyEvent,
+        invariants::fixture::{Fixture, in_sync, orders},
+    };
+    use Impairment::{Cut, Delay, Link, Messages, Nodes};
+    use metadata::event::ControllerEvent;
+
+    /// Broker 1 leads three replicas, of which two must be in sync. 101 is the active one of three controllers.
+    fn under(faults: &[Impairment]) -> Fixture {
+        let mut fixture = Fixture::default().cluster().high_watermark(1, 0, 0, &[1, 2, 3], &[1, 2, 3]);
+        fixture.ledger.health.configure(&scenario::Scenario::default());
+        fixture.ledger.health.voters = [101, 102, 103].map(BrokerId).into();
+        let fixture = fixture.observe(101, AnyEvent::Controller(&ControllerEvent::Activated { term: 1 }));
+        (1..).zip(faults.iter().cloned()).fold(fixture, |fixture, (id, impairs)| {
+            fixture.inject(ClusterEvent::FaultBegan { id, kind: "fault", what: String::new(), impairs })
+        })
+    }
+
+    fn status(fixture: Fixture) -> CoreStatus {
+        fixture.ledger.core_status(orders(), BrokerId(FIRST_CLIENT), fixture.ledger.now)
+    }
+
+    fn cut(node: i32, others: &[i32]) -> Impairment {
+        Cut(vec![node], others.iter().map(|other| (node, *other)).collect())
+    }
+
+    #[test]
+    fn core_needs_majority_and_min_isr_with_links_to_nodes_that_keep_their_roles() {
+        let cases = [
+            (vec![Nodes(vec![1, 101, 4, FIRST_CLIENT + 1])], Ready),
+            (vec![Nodes(vec![1, 2])], Missing),
+            (vec![Nodes(vec![102, 103])], Missing),
+            (vec![Nodes(vec![FIRST_CLIENT])], Missing),
+            (vec![Link(1, 2), Link(3, 2)], Ready),
+            (vec![Link(1, 2), Nodes(vec![3])], Missing),
+            (vec![cut(1, &[2, 3])], Missing),
+            (vec![cut(1, &[2, 3, 101])], Ready),
+            (vec![cut(1, &[FIRST_CLIENT])], Missing),
+            (vec![cut(2, &[FIRST_CLIENT])], Ready),
+            (vec![cut(101, &[1, 2, 3])], Missing),
+            (vec![cut(101, &[1, 2, 3, 102, 103])], Ready),
+            (vec![cut(101, &[102, 103]), Delay(102, 103, 2)], Ready),
+            (vec![cut(101, &[102, 103]), Delay(102, 103, 900)], Missing),
+            (vec![Messages(1, api::ALTER_PARTITION)], Ready),
+            (vec![Messages(1, api::ALTER_PARTITION), Link(1, 3)], Missing),
+        ];
+        for (faults, expected) in cases {
+            assert_eq!(status(under(&faults)), expected, "{faults:?}");
+        }
+    }
+
+    #[test]
+    fn core_waits_for_replica_outside_isr_and_needs_one_to_elect() {
+        assert_eq!(status(under(&[Nodes(vec![2])]).record(in_sync(&[1, 2]))), CatchingUp);
+        assert_eq!(status(under(&[Nodes(vec![1])]).record(in_sync(&[1]))), Missing);
+    }
+
+    #[test]
+    fn core_does_not_count_voter_that_is_catching_up() {
+        let mut fixture = under(&[Nodes(vec![102])]);
+        fixture.ledger.catching_up = [BrokerId(103)].into();
+        assert_eq!(status(fixture), Missing);
+    }
+
+    #[test]
+    fn only_faults_outside_core_stay() {
+        let faults = [Nodes(vec![2]), cut(101, &[102, 103]), Link(102, 103), Delay(1, 2, 2), cut(3, &[1, 2])];
+        let ledger = under(&faults).ledger;
+        assert_eq!(ledger.faults_outside_core(&[1, 2, 3, 4, 5], false).ids, [2, 4, 5]);
+        assert_eq!(ledger.faults_outside_core(&[1, 4], false), LastingFaults::default());
+    }
+}

@@ -1,0 +1,95 @@
+//! The liveness check with faults left in place, as in TigerBeetle's VOPR. After the timeline, only the faults that touch
+//! a healthy core end. Once failure detection has acted on the others, all clients must make progress.
+//!
+//! Roles move meanwhile, so the core is chosen again on each tick, and the check starts again if another fault has to
+//! end. Admin clients go on, because they assume a healed network when they stop.
+
+use super::{Runner, ending::PROGRESS_TIMEOUT_NS, timeline::BegunFault};
+use crate::{
+    event::ClusterEvent,
+    ledger::{LastingFaults, NEVER, SECOND},
+    workloads::RunningClients,
+};
+use runtime::{
+    observe::emit,
+    simulation::{now_ns, sleep_until_ns},
+};
+use scenario::schedule::{ActiveFault, TICK_NS};
+
+/// How long a fault of the core may take to end. It may be waiting for one of the others, which must then end too.
+const HEALING_MAX_NS: u64 = 5 * SECOND;
+
+impl Runner {
+    /// Checks the clients' progress under the faults that can stay, and leaves these for [`Self::heal`].
+    pub(super) async fn check_under_lasting_faults(&mut self, running: &RunningClients) {
+        let mut kept = self.schedule.take_all();
+        if let Some(what) = self.await_core(running, &mut kept).await {
+            let faults: Vec<&str> = kept.iter().map(|it| it.fault.fault.description.as_str()).collect();
+            emit(|| ClusterEvent::Stalled { what: format!("{what} under lasting faults ({})", faults.join("; ")) });
+        }
+        kept.into_iter().for_each(|active| self.schedule.retry(active, now_ns()));
+    }
+
+    /// Waits until the clients have made progress or no fault is left. Describes what has stalled otherwise.
+    async fn await_core(
+        &mut self,
+        running: &RunningClients,
+        kept: &mut Vec<ActiveFault<BegunFault>>,
+    ) -> Option<String> {
+        let (election, detection) = self.cluster.ledger().health.detection_times();
+        // Clients with one transactional id may fence each other for ever.
+        let has_rivals = self.scenario.workloads.iter().any(|load| load.transactions.shares_id);
+        let (mut healed_at, mut written) = (now_ns(), None);
+        while !self.has_violation() {
+            self.cluster.reap_exited();
+            let lasting = self.lasting_faults(kept);
+            if lasting.ids.is_empty() {
+                break;
+            }
+            for active in kept.extract_if(.., |it| !lasting.ids.contains(&it.fault.id)) {
+                self.schedule.retry(active, now_ns());
+                (healed_at, written) = (now_ns(), None);
+            }
+            let is_healing = self.end_all_faults().is_some() || self.has_other_node_down(kept);
+            if is_healing && now_ns() > healed_at + HEALING_MAX_NS {
+                break;
+            }
+            let active_since = self.cluster.ledger().health.active_controller.map_or(NEVER, |(_, since)| since);
+            if written.is_none() && now_ns() >= active_since.max(lasting.since + election) + detection {
+                emit(|| ClusterEvent::Operation { what: "check progress with the remaining faults".into() });
+                written = Some(self.begin_progress_check());
+            }
+            let stalled = match &written {
+                Some(written) => self
+                    .stalled_client(running, written)
+                    .or_else(|| self.stalled_transaction(running).filter(|_| !has_rivals))?,
+                None => "no controller stays active".to_owned(),
+            };
+            if now_ns() > healed_at + election + detection + PROGRESS_TIMEOUT_NS + self.allowance_ns() {
+                return Some(stalled);
+            }
+            sleep_until_ns(now_ns() + TICK_NS).await;
+        }
+        None
+    }
+
+    /// Returns the faults that can stay. A client with a quota need not make progress, so then none does.
+    fn lasting_faults(&self, active: &[ActiveFault<BegunFault>]) -> LastingFaults {
+        let ledger = self.cluster.ledger();
+        let can_last = |it: &&BegunFault| {
+            let has_duration = scenario::fault::find(it.kind).is_some_and(|spec| spec.has_duration);
+            has_duration && it.fault.roll().is_none() && !ledger.health.has_had_quotas
+        };
+        let ids: Vec<u32> = active.iter().map(|it| &it.fault).filter(can_last).map(|it| it.id).collect();
+        ledger.faults_outside_core(&ids, self.scenario.has_transactions())
+    }
+
+    /// Returns whether a node is down although none of these faults is on it.
+    fn has_other_node_down(&self, kept: &[ActiveFault<BegunFault>]) -> bool {
+        let is_kept_down = |id: i32| kept.iter().any(|it| it.fault.fault.impairs.hosts().contains(&id));
+        self.cluster
+            .down()
+            .into_iter()
+            .any(|id| self.cluster.has_role(id) && !self.cluster.is_lost(id) && !is_kept_down(id))
+    }
+}
