@@ -1,5 +1,5 @@
 //! The work of the commands that execute many runs, each in its own process: the [`selection`] of scenarios, the
-//! [`check`] of a configuration, the test of [`advice`], the [`guided`] search, [`minimize`], [`pins`], the
+//! [`check`] of a configuration, the test of [`advice`], the search's [`score`], [`minimize`], [`pins`], the
 //! [`selftest`], the [`auto_mutants`], and the run directories in [`folder`]. Nothing here prints: a caller passes
 //! a function that shows the progress.
 
@@ -8,7 +8,6 @@ pub mod auto_mutants;
 pub mod bench;
 pub mod check;
 pub mod folder;
-pub mod guided;
 pub mod minimize;
 pub mod pins;
 pub mod runner;

@@ -210,7 +210,10 @@ async fn play(
         }
     };
     let periods = runner.cluster.shared().borrow_mut().traffic.take().map(TrafficMeter::finish).unwrap_or_default();
-    RunOutcome { reached: message_points(), periods, ..runner.verdict(&end) }
+    let timeline = runner.began_at..runner.began_at + runner.scenario.duration.nanos();
+    let states = runner.cluster.shared().borrow_mut().states.take();
+    let states = states.map(|states| states.finish(&simulation::first_reached(), timeline)).unwrap_or_default();
+    RunOutcome { reached: message_points(), periods, states, ..runner.verdict(&end) }
 }
 
 /// Returns the name of the coverage point that a run reaches if it sends a request of this API.

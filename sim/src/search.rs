@@ -1,10 +1,11 @@
-//! The search for failing runs: [`swarm`], [`plain`] and [`guide`] generate scenarios, [`driver`] runs them in parallel,
-//! [`coverage`] measures what they reach, [`shrink`] minimizes a failure, and a [`token`] replays it.
+//! The search for failing runs: [`swarm`] and [`plain`] generate scenarios, the [`explorer`] chooses among them and their
+//! branches, [`driver`] runs them in parallel, [`coverage`] measures what they reach, [`shrink`] minimizes a failure,
+//! and a [`token`] replays it.
 //! [`repin`] finds new seeds for scenarios that no longer catch their mutants.
 
 pub mod coverage;
 pub mod driver;
-pub mod guide;
+pub mod explorer;
 #[cfg(test)]
 mod keyed_draws;
 pub mod plain;
@@ -13,8 +14,8 @@ pub mod shrink;
 pub mod swarm;
 pub mod token;
 
-/// One in this many seeds is a plain scenario. `gregor sim sweep --shard 7/7` runs only those.
-const PLAIN_EVERY: u64 = 7;
+/// One in this many seeds is a plain scenario. `gregor sim sweep --shard 25/25` runs only those.
+const PLAIN_EVERY: u64 = 25;
 
 /// Returns the scenario that a sweep runs for a seed.
 pub fn generate(seed: u64) -> scenario::Scenario {

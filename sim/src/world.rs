@@ -7,7 +7,7 @@ use crate::{
     event::{ClusterEvent, FIRST_CLIENT},
     external::ExternalService,
     ledger::Ledger,
-    recording::Recorder,
+    recording::{Recorder, states::StateRecorder},
     world::nodes::{CLIENT_PORT, NodeSetup, node_address},
 };
 use collections::{SortedMap, SortedSet};
@@ -128,8 +128,7 @@ impl SimCluster {
         let mut world = Self { cluster, has_operator: scenario.stress, first_group, ..Self::default() };
         world.link_key = simulation::draw("link-delays", 0, 0);
         world.shared.borrow_mut().recorder = recorder;
-        let apis = scenario.condition_measures().filter_map(|measure| measure.api());
-        world.shared.borrow_mut().awaited_apis = apis.collect();
+        world.shared.borrow_mut().states = scenario.generated.as_ref().map(|_| StateRecorder::new(scenario));
         world.shared.borrow_mut().locations = (world.cluster.log_directories > 1).then(Default::default);
         let voters = world.cluster.initial_voters();
         for id in world.cluster.nodes() {

@@ -145,7 +145,8 @@ impl<F> Schedule<F> {
         self.active.push(ActiveFault { ends_at: Some(now + TICK_NS), planned_end: None, ..active });
     }
 
-    fn polled(&self, now: u64) -> impl Iterator<Item = &StepCondition> {
+    /// Returns the conditions that steps and faults are waiting for.
+    pub fn polled(&self, now: u64) -> impl Iterator<Item = &StepCondition> {
         let armed = self.triggers.iter().filter(move |trigger| trigger.armed_at <= now);
         let until = self.active.iter().filter_map(|active| active.until.as_ref());
         armed.filter_map(|trigger| trigger.condition.as_ref()).chain(until)

@@ -18,6 +18,7 @@ mod batch;
 mod batch_report;
 mod bench;
 mod check;
+mod coverage;
 mod init;
 mod junit;
 mod output_file;

@@ -13,7 +13,7 @@ use crate::{
         summary::{self, RunSummary},
     },
     run::RunOutcome,
-    search::token::{SWARM, ScenarioSource, SimJob},
+    search::token::{ScenarioSource, SimJob, is_generated},
 };
 use collections::SortedSet;
 use runtime::{disk::Disk, task::block_on_real};
@@ -75,7 +75,7 @@ fn name(job: &SimJob) -> String {
         Some(stem(&job.source)),
         has_random_faults.then(|| "sweep".into()),
         variant.map(|number| format!("v{number}")),
-        Some(if job.source == SWARM { format!("{:x}", job.seed) } else { job.seed.to_string() }),
+        Some(if is_generated(&job.source) { format!("{:x}", job.seed) } else { job.seed.to_string() }),
         job.mutant.as_ref().map(|names| if names.contains(',') { "mutants".into() } else { names.clone() }),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("-")
@@ -116,7 +116,7 @@ pub fn remove_superseded<'a>(
             && disk.list(&entry.name)?.iter().all(|file| FILES.contains(&file.name.as_str()));
         if is_untouched && runs.contains(&(summary.source.clone(), summary.seed, summary.mutant)) {
             disk.remove_directory(&entry.name)?;
-        } else if summary.source != SWARM && runs.iter().any(|(source, ..)| *source == summary.source) {
+        } else if !is_generated(&summary.source) && runs.iter().any(|(source, ..)| *source == summary.source) {
             earlier.push(path);
         }
     }

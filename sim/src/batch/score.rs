@@ -8,9 +8,10 @@ use crate::{
     run::RunOutcome,
     search::{
         driver::{self, JobPlan},
+        explorer::Explorer,
         repin::catching_failure,
         swarm::KeyedRng,
-        token::{SWARM, SimJob},
+        token::SimJob,
     },
 };
 use collections::SortedMap;
@@ -50,7 +51,6 @@ struct Inquiry {
 }
 
 /// The state of a benchmark. It chooses the runs, and draws conclusions from their outcomes.
-#[derive(Default)]
 pub struct Scoreboard {
     /// The result for each mutant, by name.
     pub mutants: SortedMap<String, MutantScore>,
@@ -61,7 +61,7 @@ pub struct Scoreboard {
     /// The CPU time of all runs.
     pub cpu_seconds: f64,
     cpu_seconds_max: f64,
-    first_seed: u64,
+    explorer: Explorer,
     /// How many mutants a run enables. It falls after a failure, so that no pair of mutants can end every run early.
     at_once: usize,
     /// The inquiries, each under its run without mutants.
@@ -70,11 +70,12 @@ pub struct Scoreboard {
 }
 
 impl Scoreboard {
-    /// Starts a benchmark of the search that begins at this seed.
-    pub fn new(mutants: Vec<String>, first_seed: u64, cpu_time: Duration) -> Self {
+    /// Starts a benchmark of a search.
+    pub fn new(mutants: Vec<String>, explorer: Explorer, cpu_time: Duration) -> Self {
         let (at_once, cpu_seconds_max) = (mutants.len(), cpu_time.as_secs_f64());
         let mutants = mutants.into_iter().map(|name| (name, MutantScore::default())).collect();
-        Self { mutants, at_once, cpu_seconds_max, first_seed, ..Self::default() }
+        let (bugs, inquiries, repetitions) = Default::default();
+        Self { mutants, bugs, runs: 0, cpu_seconds: 0.0, cpu_seconds_max, explorer, at_once, inquiries, repetitions }
     }
 
     /// Runs the benchmark in at most `parallel` processes, and calls `on_progress` after each run.
@@ -91,7 +92,7 @@ impl Scoreboard {
             Ok(())
         })
         .await?;
-        Ok(board.take())
+        Ok(Rc::into_inner(board).expect("the plan has been dropped").into_inner())
     }
 
     /// Returns the mutants that have not been caught.
@@ -106,15 +107,20 @@ impl Scoreboard {
         if let Some(job) = self.repetitions.pop() {
             return Some(job);
         }
-        let job = SimJob { source: SWARM.into(), seed: self.first_seed + self.runs, mutant: None };
+        let job = self.explorer.next_job()?;
         self.runs += 1;
         let mut enabled: Vec<&str> = self.survivors().collect();
         enabled.sort_by_key(|name| KeyedRng { seed: job.seed }.draw(name, 0));
-        enabled.truncate(self.at_once);
-        Some(SimJob { mutant: Some(enabled.join(",")), ..job })
+        match &job.mutant {
+            // With other mutants, a branch would not reach its parent's state.
+            Some(inherited) => enabled.retain(|name| inherited.split(',').any(|other| other == *name)),
+            None => enabled.truncate(self.at_once),
+        }
+        Some(SimJob { mutant: (!enabled.is_empty()).then(|| enabled.join(",")), ..job })
     }
 
     fn record(&mut self, job: &SimJob, outcome: &RunOutcome) {
+        self.explorer.record(job, outcome);
         let has_died = driver::process_failure(outcome).is_some();
         self.cpu_seconds += if has_died { RUN_CPU_MAX.as_secs_f64() } else { outcome.cpu_seconds };
         let (failure, control) = (catching_failure(outcome), SimJob { mutant: None, ..job.clone() });
@@ -167,7 +173,11 @@ mod tests {
 
     /// Scores the mutants a to d with 100 runs, which fail if `fails` says so for their seed and their mutants.
     fn score(fails: impl Fn(u64, &str) -> bool) -> Scoreboard {
-        let mut board = Scoreboard::new(["a", "b", "c", "d"].map(String::from).into(), 1, Duration::from_secs(100));
+        let mut board = Scoreboard::new(
+            ["a", "b", "c", "d"].map(String::from).into(),
+            Explorer::new(1.., 0),
+            Duration::from_secs(100),
+        );
         while let Some(job) = board.next_job() {
             let names = job.mutant.clone().unwrap_or_default();
             let failure = RunFailure { kind: FailureKind::Violation, ..RunFailure::default() };

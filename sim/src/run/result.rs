@@ -4,7 +4,7 @@
 
 use crate::{
     external::ServiceSummary,
-    recording::{RecordingEntry, traffic::PeriodTraffic},
+    recording::{RecordingEntry, states::ReachedState, traffic::PeriodTraffic},
 };
 use collections::SortedMap;
 use history::outcomes::{DelaySeries, Fates, OutcomeName, Outcomes};
@@ -53,6 +53,8 @@ pub struct RunOutcome {
     pub leader_changes: u64,
     /// The hit count of each `sometimes!` and `reachable!` that was reached.
     pub reached: SortedMap<String, u64>,
+    /// The abstract states of a run with a generated timeline.
+    pub states: Vec<ReachedState>,
     /// The number of times that each enabled mutant changed a value, if it ever did.
     pub diverged: SortedMap<String, u64>,
     /// A summary of the client history.

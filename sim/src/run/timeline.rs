@@ -56,6 +56,9 @@ impl Runner {
                 return self.schedule.finish(now, "the timeline", |begun| begun.fault.roll()?.work_left());
             }
             let (next, waits_for_change) = (self.schedule.next_wakeup(now), self.schedule.waits_for_change(now));
+            // A step must not affect the run before its time, or a branch would not repeat its parent.
+            let apis = self.schedule.polled(now).filter_map(|condition| condition.measure.api());
+            self.cluster.shared().borrow_mut().awaited_apis = apis.collect();
             runtime::select! {
                 () = violated.notified() => {}
                 () = ended.notified() => {}

@@ -3,6 +3,7 @@
 //! exercised the code.
 
 use crate::{
+    recording::states::StateKind,
     run::{RunOutcome, request_point},
     world::faults,
 };
@@ -76,6 +77,39 @@ impl Coverage {
     }
 }
 
+/// How the number of distinct states has grown during a sweep.
+#[derive(Debug, Default)]
+pub struct StateGrowth {
+    /// For each state, the number of the first run that reached it, counted from 1.
+    first_runs: SortedMap<(StateKind, u32), usize>,
+    /// The number of runs so far.
+    pub runs: usize,
+}
+
+impl StateGrowth {
+    /// Counts the next run.
+    pub fn add(&mut self, outcome: &RunOutcome) {
+        self.runs += 1;
+        for state in &outcome.states {
+            self.first_runs.entry((state.kind, state.id)).or_insert(self.runs);
+        }
+    }
+
+    /// Returns the number of states of each kind that the first `runs` runs have reached.
+    pub fn after(&self, runs: usize) -> SortedMap<StateKind, usize> {
+        let mut counts = SortedMap::new();
+        self.first_runs
+            .iter()
+            .for_each(|((kind, _), first)| *counts.entry(*kind).or_default() += usize::from(*first <= runs));
+        counts
+    }
+
+    /// Returns the number of all states, and of those that only the second half of the runs has reached.
+    pub fn total_and_recent(&self) -> (usize, usize) {
+        (self.first_runs.len(), self.first_runs.values().filter(|first| **first > self.runs / 2).count())
+    }
+}
+
 /// Returns the name of the coverage point for a kind of fault.
 fn fault_point(kind: &str) -> String {
     format!("fault: {kind}")
@@ -110,6 +144,17 @@ mod tests {
         let many = Coverage { runs: ONE_IN + 1, ..reached.clone() };
         assert_eq!(many.missing(), ["b", "c", "fault: kill"], "one hit in this many runs is not enough");
         assert_eq!(reached.rarest(2), [("b", 1), ("fault: kill", 1)]);
+    }
+
+    #[test]
+    fn growth_counts_each_state_for_the_first_run_that_reaches_it() {
+        let state = |id| crate::recording::states::ReachedState { kind: StateKind::Quorum, id, at_ms: None };
+        let mut growth = StateGrowth::default();
+        for ids in [[1, 2], [2, 3], [1, 3], [3, 4]] {
+            growth.add(&RunOutcome { states: ids.map(state).into(), ..RunOutcome::default() });
+        }
+        assert_eq!([1, 2, 3, 4].map(|runs| growth.after(runs)[&StateKind::Quorum]), [2, 3, 3, 4]);
+        assert_eq!(growth.total_and_recent(), (4, 1));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::{
     scenario::{Scenario, ScenarioFile, Variant},
     search::{
         repin, swarm,
-        token::{self, SWARM, ScenarioSource, SimJob},
+        token::{self, Lineage, ScenarioSource, SimJob},
     },
 };
 use collections::SortedMap;
@@ -38,8 +38,10 @@ pub fn process_failure(outcome: &RunOutcome) -> Option<&RunFailure> {
 /// # Errors
 /// Returns a message if the name or the variant is unknown, or the file is unreadable or invalid.
 pub fn variant(job: &SimJob) -> Result<Variant, String> {
-    if job.source == SWARM {
-        return Ok(Variant { name: None, scenario: super::generate(job.seed) });
+    if let Some(Lineage(branches)) = Lineage::parse(&job.source) {
+        let branch = |parent, (at_ms, key)| swarm::branch(parent, at_ms, key);
+        let scenario = branches.into_iter().fold(super::generate(job.seed), branch);
+        return Ok(Variant { name: None, scenario });
     }
     let ScenarioSource { name, variant, has_random_faults } = ScenarioSource::parse(&job.source);
     let variants = load(name)?.variants;
@@ -109,8 +111,8 @@ pub struct JobPlan {
     pub jobs: Box<dyn Iterator<Item = SimJob>>,
     /// The maximum number of concurrent processes.
     pub parallel: usize,
-    /// Whether to run each job twice, in different environments.
-    pub twice: bool,
+    /// Runs the first of every so many jobs twice, in different environments.
+    pub twice_every: Option<usize>,
     /// Whether to stop starting jobs once a run has caught its mutant, or its process has died.
     pub stop_when_caught: bool,
     /// The deadline after which no new job is started.
@@ -128,7 +130,7 @@ impl JobPlan {
         Self {
             jobs,
             parallel: parallel.max(1),
-            twice: false,
+            twice_every: None,
             stop_when_caught: false,
             deadline: None,
             cpu_time_max: None,
@@ -217,12 +219,13 @@ pub async fn for_each_result(
     let (mut waiting, mut running) = (VecDeque::<(usize, bool)>::new(), Vec::<RunningJob>::new());
     let mut unpaired: SortedMap<usize, (bool, RunOutcome)> = SortedMap::new();
     let mut stop = false;
+    let runs_twice = |job: usize| plan.twice_every.is_some_and(|every| job.is_multiple_of(every));
     loop {
         while running.len() < plan.parallel {
             if waiting.is_empty() && !stop && plan.deadline.is_none_or(|deadline| time::now() < deadline) {
                 let Some(job) = plan.jobs.next() else { break };
                 waiting.push_back((started.len(), false));
-                waiting.extend(plan.twice.then_some((started.len(), true)));
+                waiting.extend(runs_twice(started.len()).then_some((started.len(), true)));
                 started.push(job);
             }
             let Some((job, second)) = waiting.pop_front() else { break };
@@ -242,7 +245,7 @@ pub async fn for_each_result(
             }
             let mut ended = running.swap_remove(at);
             let outcome = ended.outcome(&scratch.disk);
-            let (outcome, second) = match (plan.twice, unpaired.remove(&ended.job)) {
+            let (outcome, second) = match (runs_twice(ended.job), unpaired.remove(&ended.job)) {
                 (false, _) => (outcome, None),
                 (true, Some((true, second))) => (outcome, Some(second)),
                 (true, Some((false, first))) => (first, Some(outcome)),
@@ -387,7 +390,7 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     command.stdout(Stdio::null()).stderr(errors.reopen()?);
     // The pipe closes when this process ends, even if it is killed.
     command.arg("--watch-stdin").stdin(Stdio::piped());
-    if options.second && job.source == SWARM {
+    if options.second && token::is_generated(&job.source) {
         command.current_dir("/");
     }
     if options.second || options.records {

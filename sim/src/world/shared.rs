@@ -8,7 +8,7 @@ use crate::{
     },
     invariants::InvariantChecker,
     ledger::{LogLocations, RoutedEvent},
-    recording::{Recorder, messages::FlowId, traffic::TrafficMeter},
+    recording::{Recorder, messages::FlowId, states::StateRecorder, traffic::TrafficMeter},
 };
 use collections::SortedMap;
 use protocol::{api::ApiKey, ids::BrokerId};
@@ -36,8 +36,10 @@ pub struct RunObservers {
     pub recorder: Option<Recorder>,
     /// The traffic between the nodes, if the run measures it.
     pub traffic: Option<TrafficMeter>,
-    /// The APIs whose messages a step of the timeline waits for.
-    pub(super) awaited_apis: Vec<ApiKey>,
+    /// The abstract states, if the run is one of a search.
+    pub states: Option<StateRecorder>,
+    /// The APIs whose messages a step of the timeline is waiting for.
+    pub awaited_apis: Vec<ApiKey>,
     /// The locations of the logs, if brokers have several log directories.
     pub(super) locations: Option<LogLocations>,
     /// Maps the runtime's node ids to the ids of cluster nodes and clients.
@@ -127,6 +129,9 @@ impl RunObservers {
         self.checker.observe(&observed);
         self.timeline.observe(&observed, &self.checker.ledger);
         self.causes.observe(&observed, &self.checker.ledger);
+        if let Some(states) = &mut self.states {
+            states.observe(&observed, &self.checker.ledger);
+        }
         if let Some(traffic) = &mut self.traffic {
             traffic.observe(&observed, &self.checker.ledger);
         }

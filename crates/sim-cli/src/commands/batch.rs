@@ -4,7 +4,7 @@
 use super::{
     EXIT_COVERAGE_MISSED, EXIT_INTERNAL_ERROR, EXIT_NOT_DETERMINISTIC, advice,
     batch_report::{BatchReport, FinishedRun},
-    cli_error, junit,
+    cli_error, coverage, junit,
     output_file::OutputFile,
     parallel, results,
     runner::{self, RunCounter},
@@ -18,7 +18,7 @@ use sim::{
     batch::{advice::AdviceCase, folder, selection::SelectedScenario},
     run::FailureKind,
     search::{
-        coverage::{self, Coverage},
+        coverage::{Coverage, MIN_RUNS, StateGrowth},
         driver::{self, JobPlan, JobResult},
         token::{ReplayToken, SimJob},
     },
@@ -35,8 +35,6 @@ const FOLDERS_MAX: usize = 20;
 const FOLDERS_PER_EXPECTATION_MAX: usize = 3;
 /// The maximum number of distinct failures for which changes are tried.
 const ADVISED_MAX: usize = 5;
-/// How many of the least often reached coverage points are printed.
-const RAREST_SHOWN: usize = 5;
 
 /// The options that `gregor sim run` and `gregor sim sweep` share.
 #[derive(clap::Args)]
@@ -83,6 +81,8 @@ pub struct BatchSpec<'a> {
     pub total: Option<usize>,
     /// The time after which no run starts.
     pub deadline: Option<time::Instant>,
+    /// The first of every so many runs is executed twice.
+    pub twice_every: Option<usize>,
     /// Whether a sufficiently long batch must reach every coverage point.
     pub checks_coverage: bool,
     /// Whether to try the changes that may cure a missed expectation.
@@ -142,6 +142,11 @@ impl BatchArgs {
         }
     }
 
+    /// Returns the plan that executes the jobs of a batch.
+    pub fn plan(&self, spec: &BatchSpec<'_>, jobs: impl Iterator<Item = SimJob> + 'static) -> JobPlan {
+        JobPlan { twice_every: spec.twice_every, deadline: spec.deadline, ..JobPlan::new(jobs, parallel(self.jobs)) }
+    }
+
     /// Runs the jobs, and then those `with_services`. Reports the results, and returns the exit code.
     pub fn run_jobs(
         &self,
@@ -149,9 +154,8 @@ impl BatchArgs {
         jobs: impl Iterator<Item = SimJob> + 'static,
         with_services: Vec<SimJob>,
     ) -> Result<u8, CliError> {
-        let plan = JobPlan { twice: self.twice, deadline: spec.deadline, ..JobPlan::new(jobs, parallel(self.jobs)) };
         self.run_and_report(spec, |on_result| {
-            let mut all = block_on_real(driver::execute(plan, |_, done| on_result(done)))?;
+            let mut all = block_on_real(driver::execute(self.plan(spec, jobs), |_, done| on_result(done)))?;
             all.extend(
                 block_on_real(jobs::run_in_turn(with_services, &self.out, self.twice, on_result)).map_err(cli_error)?,
             );
@@ -168,10 +172,15 @@ impl BatchArgs {
         let files = self.open_files()?;
         let started_at = time::now();
         let counter = RunCounter::start(spec.command, spec.total, spec.deadline);
-        let mut progress = driver::JobProgress::default();
+        let (mut progress, mut growth) =
+            (driver::JobProgress::default(), (spec.command == "sweep").then(StateGrowth::default));
         let all = execute(&mut |done| {
             progress.add(done);
-            counter.update(&progress);
+            let states = growth.as_mut().map(|growth| {
+                growth.add(&done.outcome);
+                growth.total_and_recent().0
+            });
+            counter.update(&progress, states);
             // A long search may be cancelled before it reports.
             if spec.scenarios.is_empty() && done.has_failed() {
                 let name = done.outcome.failure.as_ref().map_or("nondeterminism", |failure| &failure.name);
@@ -192,8 +201,8 @@ impl BatchArgs {
         report.seconds = started_at.elapsed().as_secs_f64();
         let coverage = spec.checks_coverage.then(|| Coverage::of(report.runs.iter().map(|run| &run.done.outcome)));
         let (count, required) = (report.runs.len(), spec.total.unwrap_or(1));
-        let misses_coverage =
-            count >= coverage::MIN_RUNS && coverage.as_ref().is_some_and(|it| !it.missing().is_empty());
+        let misses_coverage = count >= MIN_RUNS && coverage.as_ref().is_some_and(|it| !it.missing().is_empty());
+        report.repeated = spec.twice_every.map_or(0, |every| count.div_ceil(every));
         report.problems = spec.problems.clone();
         report.problems.extend(
             (count < required && spec.deadline.is_some())
@@ -205,7 +214,7 @@ impl BatchArgs {
         let inconclusive = report.runs.iter().find(is_inconclusive).map(FinishedRun::describe);
         report.problems.extend(inconclusive.as_ref().map(|run| format!("{run} is inconclusive: no fault has fired")));
         files.write(&report)?;
-        self.print(&report, coverage.as_ref())?;
+        self.print(&report, coverage.as_ref(), growth.as_ref())?;
         report.problems.iter().for_each(|problem| self.print_status(problem));
         Ok(match exit_code(&report.runs) {
             0 if count < required || inconclusive.is_some() => EXIT_TOO_FEW_RUNS,
@@ -235,10 +244,18 @@ impl BatchArgs {
         Ok(())
     }
 
-    fn print(&self, report: &BatchReport<'_>, coverage: Option<&Coverage>) -> Result<(), CliError> {
+    fn print(
+        &self,
+        report: &BatchReport<'_>,
+        coverage: Option<&Coverage>,
+        growth: Option<&StateGrowth>,
+    ) -> Result<(), CliError> {
         let hashes = report.runs.iter().map(|run| (ReplayToken::of(&run.done.job).to_string(), &run.done.outcome.hash));
         if self.output == OutputFormat::Json {
-            let mut document = report.document(self.twice);
+            let mut document = report.document();
+            if let Some(growth) = growth {
+                document["growth"] = coverage::growth_json(growth);
+            }
             if let Some(coverage) = coverage {
                 document["coverage"] = serde_json::json!(coverage.names);
             }
@@ -250,8 +267,12 @@ impl BatchArgs {
         if self.hashes {
             hashes.for_each(|(token, hash)| println!("{token}  {hash}"));
         }
-        print!("{}", report.text(self.twice));
-        coverage.into_iter().for_each(print_coverage);
+        print!("{}", report.text());
+        growth
+            .map(coverage::growth_text)
+            .into_iter()
+            .chain(coverage.map(coverage::points_text))
+            .for_each(|text| print!("{text}"));
         Ok(())
     }
 
@@ -324,19 +345,5 @@ pub fn exit_code(runs: &[FinishedRun<'_>]) -> u8 {
         EXIT_NOT_DETERMINISTIC
     } else {
         u8::from(runs.iter().any(|run| run.done.has_failed()))
-    }
-}
-
-/// Prints the coverage of a sweep, with the missed and the rarest coverage points.
-fn print_coverage(coverage: &Coverage) {
-    let missing = coverage.missing();
-    println!(
-        "coverage: reached {} of {} coverage points and faults",
-        coverage.names.len() - missing.len(),
-        coverage.names.len()
-    );
-    missing.iter().for_each(|name| println!("  missed, or reached too rarely: {name}"));
-    for (name, runs) in coverage.rarest(RAREST_SHOWN) {
-        println!("  reached in only {runs} runs: {name}");
     }
 }

@@ -56,7 +56,8 @@ impl FinishedRun<'_> {
 
     /// Names the run in words: its scenario, variant and seed.
     pub fn describe(&self) -> String {
-        results::describe_run(self.name(), self.variant(), self.done.job.seed)
+        let name = if self.selected.is_some() { self.name() } else { &self.done.job.source };
+        results::describe_run(name, self.variant(), self.done.job.seed)
     }
 
     /// Returns whether the run is one of a user's service, which only its recording can repeat.
@@ -166,6 +167,8 @@ pub struct BatchReport<'a> {
     pub problems: Vec<String>,
     /// What the page of a CI job says below the results, each as a paragraph.
     pub notes: Vec<String>,
+    /// How many of the runs were executed twice.
+    pub repeated: usize,
     /// The real time that the batch took, in seconds.
     pub seconds: f64,
 }
@@ -185,6 +188,7 @@ impl<'a> BatchReport<'a> {
             earlier_folders: Vec::new(),
             problems: Vec::new(),
             notes: Vec::new(),
+            repeated: 0,
             seconds: 0.0,
         }
     }
@@ -345,8 +349,8 @@ impl<'a> BatchReport<'a> {
         format!("{}, {} failed, {faults} injected", counted(self.runs.len(), "run"), failed(&self.runs))
     }
 
-    /// Formats the results for a terminal. With `twice`, each run was executed twice.
-    pub fn text(&self, twice: bool) -> String {
+    /// Formats the results for a terminal.
+    pub fn text(&self) -> String {
         let mut text = self.only_scenario().map_or(String::new(), |only| wrap(&only.scenario.title, "") + "\n");
         text += &self.table().text();
         text.extend(self.is_aggregated().then(|| wrap(WORST_VALUES, "")));
@@ -383,13 +387,14 @@ impl<'a> BatchReport<'a> {
         if self.is_sweep() && !exemptions.is_empty() {
             text += &wrap(&format!("runs in which an exemption excused a check: {}", exemptions.join(" ")), "");
         }
-        if twice {
+        if self.repeated > 0 {
             let different = self.count(|done| done.other_hash.is_some());
-            let same = self.runs.len() - different;
-            text += &format!("determinism check (each run executed twice): {same} identical, {different} different\n");
+            let same = self.repeated.saturating_sub(different);
+            text += &format!("determinism check (runs executed twice): {same} identical, {different} different\n");
         }
         let minutes = self.sum(|done| done.outcome.virtual_seconds) / 60.0;
-        let cpu = self.sum(|done| done.outcome.cpu_seconds) * if twice { 2.0 } else { 1.0 };
+        let cpu =
+            self.sum(|done| done.outcome.cpu_seconds) * (1.0 + self.repeated as f64 / self.runs.len().max(1) as f64);
         let (totals, seconds) = (self.totals(), self.seconds);
         text + &format!("{totals}; {minutes:.1} virtual minutes in {seconds:.1} s ({cpu:.1} CPU seconds)\n")
     }
@@ -414,8 +419,8 @@ impl<'a> BatchReport<'a> {
         text
     }
 
-    /// Returns the results as one JSON document. With `twice`, each run was executed twice.
-    pub fn document(&self, twice: bool) -> Value {
+    /// Returns the results as one JSON document.
+    pub fn document(&self) -> Value {
         let failures = self.runs.iter().filter(|run| run.done.has_failed());
         json!({
             "results": self.runs.iter().map(FinishedRun::result).collect::<Vec<_>>(),
@@ -423,7 +428,8 @@ impl<'a> BatchReport<'a> {
             "failed": failed(&self.runs),
             "problems": self.problems,
             "notes": self.equal_variants(),
-            "run_twice": twice,
+            "run_twice": self.repeated == self.runs.len(),
+            "repeated_runs": self.repeated,
             "not_deterministic": self.count(|done| done.other_hash.is_some()),
             "virtual_minutes": self.sum(|done| done.outcome.virtual_seconds) / 60.0,
             "acknowledged": self.runs.iter().filter_map(|run| run.done.outcome.outcomes.acknowledged).sum::<u64>(),

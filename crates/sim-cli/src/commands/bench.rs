@@ -9,17 +9,32 @@ use std::process::ExitCode;
 
 const IDLE: &str =
     "title = \"idle\"\nduration = \"600s\"\ncluster.defaults = \"gregor\"\n[[topic]]\nname = \"orders\"\n";
-/// The number of seeds for each generated workload.
-const SEEDS: u64 = 5;
+const USER: &str = r#"
+title = "user"
+duration = "120s"
+topic = [{ name = "orders", partitions = 6, min_insync_replicas = 2 }]
+workload = [{ kind = "produce", topic = "orders" }, { kind = "group", topic = "orders", clients = 2 }]
+timeline = [{ at = "20s", fault = "kill", node = "leader of orders-0", duration = "30s" }]
+"#;
+const LOAD: &str = r#"
+title = "load"
+duration = "45s"
+cluster = { brokers = 5, combined = false, defaults = "gregor" }
+topic = [{ name = "orders", partitions = 6, min_insync_replicas = 2 }]
+workload = [{ kind = "produce", topic = "orders", clients = 5, rate_per_s = 100 }]
+timeline = [{ at = "5s", every = "15s", fault = "kill", node = "leader of orders-0", duration = "5s" }]
+"#;
+/// The number of generated scenarios.
+const SEEDS: u64 = 20;
 
-/// Runs an idle cluster, swarm seeds and the load scenario in this process, and prints the speedup of each: virtual
+/// Runs some typical scenarios in this process, and prints the speedup of each: virtual
 /// seconds per CPU second.
 pub(super) fn run(format: OutputFormat) -> Result<ExitCode, CliError> {
-    let idle = Scenario::parse(IDLE)?;
-    let loads: [(&str, Vec<Scenario>); 3] = [
-        ("idle: 3 nodes", vec![idle]),
+    let loads: [(&str, Vec<Scenario>); 4] = [
+        ("idle: 3 nodes", vec![Scenario::parse(IDLE)?]),
+        ("user: 20 records/s, a group, Kafka's defaults, a kill", vec![Scenario::parse(USER)?]),
         ("swarm: the scenarios of a sweep", (1..=SEEDS).map(swarm::scenario).collect()),
-        ("load: 500 records/s, 5 brokers, 3 controllers, faults", (1..=SEEDS).map(swarm::benchmark).collect()),
+        ("load: 500 records/s, 5 brokers, 3 controllers, faults", vec![Scenario::parse(LOAD)?]),
     ];
     let mut rows = Vec::new();
     for (name, scenarios) in loads {

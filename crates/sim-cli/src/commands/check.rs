@@ -172,7 +172,7 @@ impl CheckArgs {
         let (table, counter) = (LiveTable::new(&failures), RunCounter::start("check", Some(total), None));
         self.print(&format!("\n{}", table.heading()));
         // A missed expectation is the very result that the user is after.
-        let show = |progress: &JobProgress| counter.update(&JobProgress { failed: 0, ..*progress });
+        let show = |progress: &JobProgress| counter.update(&JobProgress { failed: 0, ..*progress }, None);
         let print = |row: &CheckedFailure| counter.line.suspend(|| self.print(&table.row(row).unwrap_or_default()));
         block_on_real(check::run(failures, seeds, super::parallel(self.jobs), &show, &print)).map_err(cli_error)
     }

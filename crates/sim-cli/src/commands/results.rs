@@ -7,7 +7,7 @@ use sim::{
     external::ServiceSummary,
     report::summary::RunSummary,
     run::{FailureKind, Finding, RunFailure, RunOutcome},
-    search::{driver, token::SWARM},
+    search::{driver, token::is_generated},
 };
 
 /// The width of tables and paragraphs, in characters.
@@ -61,7 +61,7 @@ pub fn describe_failure(RunFailure { kind, name, .. }: &RunFailure) -> String {
 
 /// Formats a seed as a scenario file does, or for a generated scenario in hexadecimal, as its token does.
 pub fn seed_text(source: &str, seed: u64) -> String {
-    if source == SWARM { format!("{seed:#x}") } else { seed.to_string() }
+    if is_generated(source) { format!("{seed:#x}") } else { seed.to_string() }
 }
 
 /// Names a run in words: `orders, producer.acks=1, seed 2`.

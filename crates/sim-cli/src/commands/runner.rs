@@ -18,12 +18,12 @@ impl RunCounter {
     /// Starts the line for a batch that ends after `total` runs or at the deadline, if those are known.
     pub fn start(label: &str, total: Option<usize>, deadline: Option<time::Instant>) -> Self {
         let counter = Self { line: Progress::start(label), total, started_at: time::now(), deadline };
-        counter.update(&JobProgress::default());
+        counter.update(&JobProgress::default(), None);
         counter
     }
 
-    /// Shows the counters.
-    pub fn update(&self, &JobProgress { done, failed }: &JobProgress) {
+    /// Shows the counters, and the number of distinct states that a sweep has reached.
+    pub fn update(&self, &JobProgress { done, failed }: &JobProgress, states: Option<usize>) {
         let mut message = match self.total {
             Some(total) => format!("{done} of {total} runs done"),
             None => format!("{done} runs done"),
@@ -31,6 +31,7 @@ impl RunCounter {
         if failed > 0 {
             message += &format!(", {failed} failed");
         }
+        message.extend(states.map(|states| format!(", {states} states")));
         let elapsed = self.started_at.elapsed().as_secs_f64();
         let by_count = self.total.filter(|_| done > 0).map(|total| elapsed / done as f64 * total as f64 - elapsed);
         let by_time = self.deadline.map(|deadline| deadline - time::now().min(deadline));
@@ -44,5 +45,5 @@ impl RunCounter {
 /// counts no failures, because the caller expects them.
 pub fn execute(label: &str, plan: JobPlan) -> io::Result<Vec<JobResult>> {
     let counter = RunCounter::start(label, plan.jobs.size_hint().1, plan.deadline);
-    block_on_real(driver::execute(plan, |progress, _| counter.update(&JobProgress { failed: 0, ..*progress })))
+    block_on_real(driver::execute(plan, |progress, _| counter.update(&JobProgress { failed: 0, ..*progress }, None)))
 }

@@ -11,18 +11,19 @@ use runtime::{task::block_on_real, time};
 use service::sweep::SearchLimits;
 use sim::{
     batch::{
-        folder, guided,
         pins::{self, PinSeeds},
         selection::{ScenarioSelection, SelectedScenario},
     },
     run::RunOutcome,
     scenario::{Scenario, TimeSpan},
     search::{
+        driver,
+        explorer::{BRANCH_PERCENT, Explorer},
         repin,
-        token::{SWARM, SimJob},
+        token::SimJob,
     },
 };
-use std::process::ExitCode;
+use std::{cell::RefCell, process::ExitCode, rc::Rc};
 
 /// The number of seeds in a sweep of generated scenarios if neither `--seeds` nor `--for` is given.
 const DEFAULT_SEEDS: u64 = 100;
@@ -69,7 +70,7 @@ pub struct SimRunArgs {
 pub struct SweepArgs {
     /// Scenarios whose cluster, workloads and expectations to keep, with random faults instead of their timelines
     /// (default: each seed also generates the cluster and the workloads)
-    #[arg(value_name = "SCENARIO", conflicts_with = "guided")]
+    #[arg(value_name = "SCENARIO")]
     names: Vec<String>,
     /// Number of seeds to run (default: 20 with a scenario, 100 without, or unlimited with --for)
     #[arg(long, value_parser = seed_count)]
@@ -87,12 +88,13 @@ pub struct SweepArgs {
     /// Enable this mutant (an injected bug), or several with commas between them
     #[arg(long, value_parser = sim::mutants::resolve)]
     mutant: Option<String>,
-    /// Use coverage-guided search: every second run mutates an earlier schedule that reached rare coverage points
-    #[arg(long, conflicts_with_all = ["mutant", "shard"])]
-    guided: bool,
-    /// With --guided, the number of runs that finish before their coverage guides the next ones. It limits --jobs
-    #[arg(long, value_name = "RUNS", requires = "guided", default_value_t = 32, value_parser = seed_count)]
-    round: u64,
+    /// Without a scenario, the percentage of runs that branch from a rare state of an earlier run
+    #[arg(long, value_name = "PERCENT", default_value_t = BRANCH_PERCENT, conflicts_with_all = ["names", "command"],
+          value_parser = clap::value_parser!(u64).range(..=100))]
+    branches: u64,
+    /// Like --twice, for only one run in N
+    #[arg(long, value_name = "N", conflicts_with_all = ["twice", "command"], value_parser = seed_count)]
+    twice_every: Option<u64>,
     #[command(flatten)]
     batch: BatchArgs,
     #[command(flatten)]
@@ -166,6 +168,7 @@ impl SimRunArgs {
             scenarios,
             total,
             deadline: None,
+            twice_every: self.batch.twice.then_some(1),
             checks_coverage: false,
             gives_advice: !self.no_advice,
             problems,
@@ -215,9 +218,13 @@ impl SweepArgs {
         let is_generated = self.names.is_empty();
         let selection = if is_generated { ScenarioSelection::default() } else { self.load_scenarios()? };
         if let Some(selected) = selection.scenarios.iter().find(|selected| selected.scenario.service().is_some()) {
-            if selection.scenarios.len() > 1 || self.mutant.is_some() || self.shard.is_some() {
+            if selection.scenarios.len() > 1
+                || self.mutant.is_some()
+                || self.shard.is_some()
+                || self.twice_every.is_some()
+            {
                 return Err(CliError::usage(
-                    "a service is searched alone: name one file, without [matrix], --mutant or --shard",
+                    "a service is searched alone: name one file, without [matrix], --mutant, --shard or --twice-every",
                 ));
             }
             return self.search_service(&selected.name, selected.scenario.clone());
@@ -228,8 +235,7 @@ impl SweepArgs {
             ));
         }
         let scenarios = &selection.scenarios[..];
-        let mut sources: Vec<String> = scenarios.iter().map(|selected| selected.source.clone()).collect();
-        sources.extend(is_generated.then(|| SWARM.into()));
+        let sources: Vec<String> = scenarios.iter().map(|selected| selected.source.clone()).collect();
         let default = if is_generated { DEFAULT_SEEDS } else { DEFAULT_SEEDS_PER_VARIANT };
         let count = self.seeds.or(self.time_limit.is_none().then_some(default));
         let from = if is_generated { hexadecimal(&self.from) } else { seed_number(&self.from) };
@@ -237,7 +243,7 @@ impl SweepArgs {
         let (mutant, shard) = (self.mutant.clone(), self.shard);
         let end = count.unwrap_or(u64::MAX - from);
         let indexes = (0..end).filter(move |index| shard.is_none_or(|shard| shard.contains(*index)));
-        let total = count.map(|_| indexes.clone().count() * sources.len());
+        let total = count.map(|_| indexes.clone().count() * sources.len().max(1));
         if total == Some(0) {
             return Err(CliError::usage(format!("this shard has none of the {end} seeds: raise --seeds")));
         }
@@ -248,23 +254,31 @@ impl SweepArgs {
             scenarios,
             total,
             deadline,
+            twice_every: self.twice_every.map(|every| every as usize).or(self.batch.twice.then_some(1)),
             checks_coverage,
             gives_advice: false,
             problems: Vec::new(),
         };
-        if self.guided {
-            let (folder, parallel) = (folder::relative(&self.batch.out), parallel(self.batch.jobs));
-            let (round, twice) = (self.round, self.batch.twice);
-            let search = guided::GuidedSearch { from, count: end, round, folder, parallel, twice, deadline };
-            return self
-                .batch
-                .run_and_report(&spec, |on_result| block_on_real(search.run(on_result)).map_err(cli_error));
+        if is_generated {
+            return self.explore(&spec, Explorer::new(indexes.map(move |index| from + index), self.branches));
         }
         let jobs = indexes.flat_map(move |index| {
             let job = |source: &String| SimJob { source: source.clone(), seed: from + index, mutant: mutant.clone() };
             sources.iter().map(job).collect::<Vec<_>>()
         });
         self.batch.run_jobs(&spec, jobs, Vec::new())
+    }
+
+    fn explore(&self, spec: &BatchSpec<'_>, explorer: Explorer) -> Result<u8, CliError> {
+        let explorer = Rc::new(RefCell::new(explorer));
+        let (planning, mutant) = (Rc::clone(&explorer), self.mutant.clone());
+        let next_job = move || Some(SimJob { mutant: mutant.clone(), ..planning.borrow_mut().next_job()? });
+        self.batch.run_and_report(spec, |on_result| {
+            Ok(block_on_real(driver::execute(self.batch.plan(spec, std::iter::from_fn(next_job)), |_, done| {
+                explorer.borrow_mut().record(&done.job, &done.outcome);
+                on_result(done);
+            }))?)
+        })
     }
 
     fn search_service(&self, name: &str, scenario: Scenario) -> Result<u8, CliError> {

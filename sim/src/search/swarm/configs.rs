@@ -1,8 +1,8 @@
 //! Pure. Draws the configs of servers, topics, groups and clients from tables.
 //!
 //! Each key has its own draws, so the order of any two timeouts varies, unless a cluster needs it to work ([`ORDER`]).
-//! A value that would break that order is not set. Some seeds give single nodes other values, or change dynamic keys
-//! during the run. A key that another part of the generator has set keeps its value.
+//! A value that would break that order is not set. Some seeds give single nodes other values, and a step may change a
+//! dynamic key. A key that another part of the generator has set keeps its value.
 //!
 //! The deadlines of the liveness checks grow with the timeouts: see [`Scenario::failover_allowance`].
 
@@ -10,25 +10,20 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use super::{KeyedRng, QUIET_MS};
+use super::KeyedRng;
 use metadata::config::{
     dynamic,
     keys::{self, ConfigScope},
 };
 use protocol::ids::BrokerId;
-use scenario::{
-    AdminOperation, ClusterSpec, Defaults, PropertyMap, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind,
-};
+use scenario::{AdminOperation, ClusterSpec, Defaults, PropertyMap, Scenario, Workload, WorkloadKind};
 use table::{CLIENT, GROUP, GROUP_LIMITS, ORDER, SERVER, TOPIC};
 
 /// The percentage of all keys that a seed sets. With few, it stays close to the configuration that is known to work.
-const DENSITIES: [u64; 5] = [0, 5, 15, 30, 60];
+const DENSITIES: [u64; 5] = [0, 5, 10, 20, 50];
 /// The percentage of seeds whose nodes differ, and of the keys in which one of them does.
 const UNEVEN_PERCENT: u64 = 20;
 const UNEVEN_KEYS_PERCENT: u64 = 15;
-/// The percentage of seeds that change configs during the run, and the most changes.
-const CHANGES_PERCENT: u64 = 20;
-const CHANGES_MAX: u64 = 5;
 
 /// The values that the search gives a key.
 #[derive(Clone, Copy)]
@@ -76,14 +71,17 @@ pub fn always_set(draws: &KeyedRng) -> PropertyMap {
     SERVER.iter().filter(|row| row.is_always_set).map(|row| (row.name, row.value(draws, "cluster"))).collect()
 }
 
-/// Adds the configs that the seed draws to a scenario that is otherwise complete.
+fn server_rows() -> impl Iterator<Item = Row> {
+    SERVER.iter().copied().chain(TOPIC.iter().map(Row::broker_default))
+}
+
+/// Adds the configs that the seed draws to a scenario that has all its workloads.
 pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     if scenario.cluster.defaults != Defaults::Short {
         return;
     }
     let percent = *draws.pick("config-density", 0, &DENSITIES);
-    let of_servers = SERVER.iter().copied().chain(TOPIC.iter().map(Row::broker_default));
-    let of_servers: Vec<Row> = of_servers.filter(|row| (row.suits)(scenario)).collect();
+    let of_servers: Vec<Row> = server_rows().filter(|row| (row.suits)(scenario)).collect();
     for row in of_servers.iter().filter(|row| row.is_set(draws, "cluster", percent)) {
         if !scenario.cluster.property_names().contains(row.name) {
             set_if_ordered(&mut scenario.cluster, None, row.name, row.value(draws, "cluster"));
@@ -110,10 +108,10 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
     for (nth, workload) in scenario.workloads.iter_mut().enumerate() {
         set_client_properties(draws, workload, &format!("workload {nth}"), percent);
+        workload.retain_used_properties();
     }
-    if draws.chance("config-changes", 0, CHANGES_PERCENT) {
-        (0..draws.between("config-changes-are", 0, 1, CHANGES_MAX))
-            .for_each(|nth| change(draws, nth, scenario, &variable));
+    if scenario.first_group().is_some() {
+        GROUP_LIMITS.into_iter().for_each(|(name, value)| scenario.cluster.properties.set(name, value));
     }
 }
 
@@ -157,31 +155,20 @@ fn set_client_properties(draws: &KeyedRng, workload: &mut Workload, place: &str,
     }
 }
 
-/// Adds a step that changes a dynamic config of a topic, of one or all brokers, or of a group.
-fn change(draws: &KeyedRng, nth: u64, scenario: &mut Scenario, of_servers: &[Row]) {
-    let pair = |row: &Row| (row.name.to_owned(), row.value(draws, &format!("change {nth}")));
-    let one_of = |rows: Vec<&Row>| vec![pair(draws.pick::<&Row>("config-change-key", nth, &rows))];
-    let operation = match (draws.draw("config-change", nth) % 4, scenario.first_group()) {
-        (0, Some(group)) => {
-            for (name, value) in GROUP_LIMITS {
-                scenario.cluster.properties.set(name, value);
-            }
-            AdminOperation::SetGroup(group, GROUP.iter().map(pair).collect())
-        }
-        (0 | 1, _) => {
-            let topic = draws.pick("config-change-topic", nth, &scenario.topics).name.clone();
-            AdminOperation::Set(topic, one_of(TOPIC.iter().filter(|row| !row.is_fixed).collect()))
-        }
-        (brokers, _) => {
-            let id = BrokerId(draws.between("config-change-broker", nth, 1, scenario.cluster.brokers as u64) as i32);
-            let is_dynamic = |row: &&Row| keys::find(ConfigScope::Broker, row.name).is_some_and(dynamic::is_dynamic);
-            AdminOperation::SetBroker(
-                (brokers == 2).then_some(id),
-                one_of(of_servers.iter().filter(is_dynamic).collect()),
-            )
-        }
+/// Draws a change of a dynamic config of a topic, of one or all brokers, or of a group.
+pub fn change(draws: &KeyedRng, scenario: &Scenario) -> AdminOperation {
+    let pair = |row: &Row| (row.name.to_owned(), row.value(draws, "change"));
+    let one_of = |mut rows: Vec<Row>| {
+        rows.retain(|row| !row.is_fixed);
+        vec![pair(draws.pick("key", 0, &rows))]
     };
-    let at = draws.between("config-change-at", nth, QUIET_MS, (scenario.duration.0.as_millis() as u64).max(QUIET_MS));
-    let (at, operation) = (Some(TimeSpan::millis(at)), Some(operation.to_string()));
-    scenario.timeline.push(TimelineStep { at, operation, ..TimelineStep::default() });
+    match (draws.draw("resource", 0) % 4, scenario.first_group()) {
+        (0, Some(group)) => AdminOperation::SetGroup(group, GROUP.iter().map(pair).collect()),
+        (0 | 1, _) => AdminOperation::Set(draws.pick("topic", 0, &scenario.topics).name.clone(), one_of(TOPIC.into())),
+        (brokers, _) => {
+            let id = BrokerId(draws.between("broker", 0, 1, scenario.cluster.brokers as u64) as i32);
+            let is_dynamic = |row: &Row| keys::find(ConfigScope::Broker, row.name).is_some_and(dynamic::is_dynamic);
+            AdminOperation::SetBroker((brokers == 2).then_some(id), one_of(server_rows().filter(is_dynamic).collect()))
+        }
+    }
 }

@@ -4,6 +4,7 @@ use std::hash::Hasher;
 
 /// A stateless random number generator. Each value is a function of the seed, a key and an ordinal, so adding a draw
 /// does not change any other.
+#[derive(Clone, Copy)]
 pub struct KeyedRng {
     /// The seed of the run.
     pub seed: u64,
@@ -34,6 +35,28 @@ impl KeyedRng {
     /// Returns an element of a list that is not empty.
     pub fn pick<'a, T>(&self, key: &str, ordinal: u64, among: &'a [T]) -> &'a T {
         &among[self.draw(key, ordinal) as usize % among.len()]
+    }
+
+    /// Returns a generator whose values are independent of this one's.
+    pub fn fork(&self, key: &str, ordinal: u64) -> Self {
+        Self { seed: self.draw(key, ordinal) }
+    }
+
+    /// Returns one of the values, with a probability in proportion to its weight. Some weight must be above zero.
+    pub fn weighted<T: Copy>(&self, key: &str, among: &[(u64, T)]) -> T {
+        let (target, mut sum) = (self.draw(key, 0) % among.iter().map(|(weight, _)| weight).sum::<u64>(), 0);
+        let found = among.iter().find(|(weight, _)| {
+            sum += weight;
+            sum > target
+        });
+        found.expect("the target is below the sum of all weights").1
+    }
+
+    /// Returns the items in a random order.
+    pub fn shuffled<T>(&self, key: &str, items: impl IntoIterator<Item = T>) -> Vec<T> {
+        let mut ranked: Vec<_> = (0..).map(|nth| self.draw(key, nth)).zip(items).collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, item)| item).collect()
     }
 
     /// Returns `true` with a probability of `percent` percent.

@@ -1,13 +1,11 @@
 //! Pure. Generates random faults for a cluster and workloads that a user's scenario gives.
 
-use super::{KeyedRng, draw_strength, with_strength};
+use super::{KeyedRng, actions::FAILOVERS, draw_strength, with_strength};
 use crate::world::faults;
 use history::outcomes::OutcomeName;
 use scenario::{Budget, Generated, Scenario, TimeSpan, TimelineStep, fault::TargetKind};
 
-/// The faults that replace a leader. Every timeline starts with one of them.
-const FAILOVERS: [&str; 5] = ["kill", "power-loss", "pause", "restart", "isolate"];
-/// The other faults that a production cluster meets, and that need no special configuration.
+/// The faults besides failovers that a production cluster meets, and that need no special configuration.
 const OTHERS: [&str; 17] = [
     "rolling-restart",
     "crash-loop",

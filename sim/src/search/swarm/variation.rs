@@ -5,7 +5,7 @@
 //! repeats such a sequence, and the next bug is often close to the one that was fixed. The built-in scenarios therefore
 //! serve as a fuzzer's corpus.
 
-use super::{KeyedRng, draw_strength, has_group, timeline, with_strength};
+use super::{KeyedRng, actions, configs, draw_strength, millis, timeline, with_strength};
 use crate::{
     built_in,
     scenario::{Budget, Expect, Generated, Scenario, TimeSpan, TimelineStep},
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// timeouts of a production cluster.
 const EXCLUDED: [&str; 3] = ["regressions/", "outcomes/", "incidents/"];
 /// The maximum number of random steps that are added to a variation.
-const BORROWED_MAX: u64 = 3;
+const ADDED_MAX: u64 = 3;
 
 /// Returns the variation that the seed selects.
 pub fn scenario(draws: &KeyedRng) -> Scenario {
@@ -30,12 +30,6 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
     let steps = base.timeline.iter().enumerate();
     let mut timeline: Vec<TimelineStep> =
         steps.filter_map(|(nth, step)| vary(draws, nth as u64, step, &base)).collect();
-    if draws.chance("borrow", 0, 50) {
-        let random = self::timeline(draws, base.cluster.brokers, has_group(&base.workloads));
-        let first = draws.draw("borrow-first", 0) as usize % random.len().max(1);
-        let count = draws.between("borrow-count", 0, 1, BORROWED_MAX) as usize;
-        timeline.extend(random.into_iter().skip(first).take(count).filter(|step| step.at < Some(base.duration)));
-    }
     // The random faults must not meet a lost node, so nodes are lost at the end instead.
     let loses_node = |step: &TimelineStep| step.fault.as_deref() == Some(faults::node_loss::KIND.name);
     timeline.retain(|step| !loses_node(step));
@@ -49,7 +43,7 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         let rate = u64::from(workload.rate_per_s);
         workload.rate_per_s = draws.log_between("varied-rate", nth as u64, rate.div_ceil(2), rate * 2) as u32;
     }
-    Scenario {
+    let mut varied = Scenario {
         title: format!("swarm variation of {name} with seed {:x}", draws.seed),
         seeds: vec![draws.seed],
         pins: Vec::new(),
@@ -59,7 +53,11 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         // The original's expectations need not hold for a variation. All invariants still apply.
         expect: Expect::default(),
         ..base
-    }
+    };
+    configs::add(draws, &mut varied);
+    let (count, end_ms) = (draws.between("added", 0, 0, ADDED_MAX), millis(varied.duration));
+    timeline::extend(draws, &actions::choose(draws, &varied), count, (0, end_ms), &mut varied);
+    varied
 }
 
 /// Returns a randomly modified copy of `step`, or `None` to drop the step.

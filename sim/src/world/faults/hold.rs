@@ -12,9 +12,6 @@ use crate::world::{SimCluster, Strength};
 use protocol::api::{self, ApiKey};
 use runtime::hold::HoldPoint;
 
-/// The APIs between nodes that the swarm delays most often. It draws all others from a table of their senders.
-pub const APIS: [&str; 4] = ["AlterPartition", "Fetch", "BrokerHeartbeat", "MetadataFetch"];
-
 /// The `hold-requests` fault, which delays outgoing requests.
 pub const REQUESTS: FaultKind = FaultKind {
     name: "hold-requests",

@@ -167,6 +167,7 @@ pub fn finish(
     let selected: Vec<SelectedScenario> = search.runs.iter().map(selected).collect();
     let mut report = BatchReport::new("sweep", &selected, search.runs.iter().map(|run| run.done.clone()).collect());
     report.seconds = took.as_secs_f64();
+    report.repeated = if batch.twice { report.runs.len() } else { 0 };
     report.problems = search.problems(ending);
     let grounds = (!search.apis.is_empty()).then(|| grounds(&search, ending));
     let verdict = verdict(&search, &report.problems, took);
@@ -174,7 +175,7 @@ pub fn finish(
     report.notes = search.warnings().into_iter().chain([covered.clone()]).collect();
     files.write(&report)?;
 
-    let mut document = report.document(batch.twice);
+    let mut document = report.document();
     let repeated = search.runs.iter().filter(|run| !run.repeats.is_empty()).map(|run| {
         let failed = run.repeats.iter().filter(|is_same| **is_same).count();
         serde_json::json!({ "run": run.number, "repeats": run.repeats.len(), "failed": failed })

@@ -44,7 +44,7 @@ pub(super) const ORDER: [(&str, u64, &str); 4] = [
 /// The keys of brokers and controllers. Of two keys in [`ORDER`], the longer one comes first.
 pub(super) const SERVER: &[Row] = &[
     // Failure detection and elections
-    between("broker.session.timeout.ms", 1_500, 6_000).always(),
+    between("broker.session.timeout.ms", 1_500, 4_000).always(),
     between("broker.heartbeat.interval.ms", 150, 2_000),
     between("controller.quorum.election.timeout.ms", 300, 2_000),
     between("controller.quorum.fetch.timeout.ms", 1_000, 5_000),
@@ -56,7 +56,7 @@ pub(super) const SERVER: &[Row] = &[
     one_of("unclean.recovery.strategy", &["None", "Aggressive"]).fixed().only_if(may_lose_records),
     between("metadata.log.max.record.bytes.between.snapshots", 1_024, 65_536),
     // Replication
-    between("replica.lag.time.max.ms", 1_000, 8_000).always(),
+    between("replica.lag.time.max.ms", 1_000, 5_000).always(),
     between("replica.socket.timeout.ms", 1_000, 30_000),
     between("replica.fetch.wait.max.ms", 100, 3_000),
     between("replica.fetch.backoff.ms", 20, 2_000),
@@ -68,10 +68,10 @@ pub(super) const SERVER: &[Row] = &[
     between("alter.log.dirs.replication.quota.window.num", 2, 11),
     between("alter.log.dirs.replication.quota.window.size.seconds", 1, 2),
     // Logs
-    between("log.segment.bytes", 2_048, 65_536).always(),
+    between("log.segment.bytes", 2_048, 8_192).always(),
     between("log.retention.check.interval.ms", 300, 3_000).always(),
     between("gregor.log.dir.io.timeout.ms", 1_000, 5_000).always(),
-    between("log.cleaner.backoff.ms", 200, 5_000),
+    between("log.cleaner.backoff.ms", 200, 15_000),
     between("log.cleaner.dedupe.buffer.size", 512, 65_536),
     one_of("log.cleaner.io.buffer.load.factor", &["0.5", "0.75"]),
     between("log.cleaner.io.buffer.size", 256, 65_536),
@@ -91,10 +91,11 @@ pub(super) const SERVER: &[Row] = &[
     between("controller.quota.window.num", 2, 11),
     between("controller.quota.window.size.seconds", 1, 2),
     // Groups. Offsets can expire within a run if a clock jumps, and a coordinator loads them in many small reads.
-    between("offsets.retention.check.interval.ms", 300, 5_000).always(),
+    between("offsets.retention.check.interval.ms", 100, 5_000).always(),
+    one_of("offsets.retention.minutes", &["1", "10080"]).always().fixed(),
     between("offsets.load.buffer.size", 1_024, 1 << 20).always(),
     between("offsets.commit.timeout.ms", 500, 8_000),
-    between("offsets.topic.num.partitions", 1, 3).fixed(),
+    between("offsets.topic.num.partitions", 1, 2).always().fixed(),
     between("offsets.topic.segment.bytes", 4_096, 32_768),
     between("group.initial.rebalance.delay.ms", 1, 3_000),
     between("group.consumer.session.timeout.ms", 2_000, 8_000),
@@ -102,7 +103,8 @@ pub(super) const SERVER: &[Row] = &[
     between("group.consumer.regex.refresh.interval.ms", 10_000, 30_000),
     one_of("group.consumer.assignors", &["range,uniform"]),
     // Transactions
-    between("transaction.state.log.num.partitions", 1, 3).fixed(),
+    between("transaction.state.log.num.partitions", 1, 2).always().fixed(),
+    between("transaction.state.log.load.buffer.size", 1_024, 1 << 20).always(),
     between("transaction.state.log.segment.bytes", 4_096, 32_768),
     between("add.partitions.to.txn.retry.backoff.max.ms", 1, 500),
     between("add.partitions.to.txn.retry.backoff.ms", 1, 100),
@@ -145,6 +147,8 @@ pub(super) const CLIENT: &[Row] = &[
     between("batch.size", 512, 16_384),
     between("max.in.flight.requests.per.connection", 1, 5),
     one_of("compression.type", &["gzip", "snappy", "lz4", "zstd"]),
+    between("metadata.max.age.ms", 1_000, 10_000),
+    between("fetch.min.bytes", 100, 1 << 20),
     between("fetch.max.wait.ms", 100, 2_000),
     between("fetch.max.bytes", 4_096, 65_536),
     between("max.partition.fetch.bytes", 2_048, 65_536),

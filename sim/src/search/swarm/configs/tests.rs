@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 /// Reasons, each with its keys. A name that ends in a dot stands for all keys that start with it.
 type Reasons = &'static [(&'static str, &'static [&'static str])];
 
-const THROTTLE: &str = "a running workload sets it, to throttle replicas";
+const THROTTLE: &str = "the operation `throttle` sets it";
 const REJECTS: &str = "it only rejects requests, and the checks require that the workloads make progress";
 
 /// The broker keys that no generated scenario has.

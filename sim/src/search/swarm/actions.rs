@@ -1,0 +1,171 @@
+//! Pure. Chooses the few kinds of faults and of admin operations that one timeline has.
+//!
+//! Each kind has a weight, which is zero where the scenario lacks what it needs. A kind that needs a rare feature weighs
+//! more, so that the two probabilities do not multiply.
+
+use super::{
+    KeyedRng, configs,
+    features::records_per_s,
+    senders::{self, Traffic},
+    transactions::INITIAL_VERSION,
+};
+use crate::world::faults::{self, FaultKind};
+use client::PartitionName;
+use metadata::image::{METADATA_VERSION, METADATA_VERSION_RANGE};
+use protocol::ids::{BrokerId, Offset, PartitionIndex};
+use scenario::{AdminOperation, Budget, Scenario, VERSION_LIMIT, fault::TargetKind};
+
+/// The faults that replace a leader. Most timelines have one of them.
+pub const FAILOVERS: [&str; 5] = ["kill", "power-loss", "pause", "restart", "isolate"];
+/// The percentage of timelines that have only operations, so that nothing excuses an error.
+const FAULTLESS_PERCENT: u64 = 8;
+
+/// A kind of step.
+#[derive(Clone)]
+pub enum Action {
+    /// A fault of nodes, links or clients.
+    Fault(&'static FaultKind),
+    /// A fault of the messages of one API.
+    Messages(&'static FaultKind, Traffic),
+    /// An admin operation.
+    Operation(OperationKind),
+}
+
+/// The kinds of admin operations. One may also undo itself, as a cancellation does.
+#[derive(Clone, Copy)]
+pub enum OperationKind {
+    Reassign,
+    Elect,
+    ElectUncleanly,
+    Move,
+    Grow,
+    Throttle,
+    SetMinIsr,
+    SetCleanupPolicy,
+    SetConfig,
+    DeleteRecords,
+    Unregister,
+    Finalize,
+}
+
+/// Returns between one and six actions that suit a scenario.
+pub fn choose(draws: &KeyedRng, scenario: &Scenario) -> Vec<Action> {
+    let is_faultless = draws.chance("faultless", 0, FAULTLESS_PERCENT);
+    let operations = if is_faultless { 3 } else { draws.weighted("operations", &[(4, 0), (4, 1), (2, 2)]) };
+    let operation =
+        |nth| Action::Operation(draws.fork("operation", nth).weighted("kind", &operation_weights(scenario)));
+    let mut actions: Vec<Action> = (0..operations).map(operation).collect();
+    if is_faultless {
+        return actions;
+    }
+    let weights: Vec<_> = faults::all().iter().map(|kind| (fault_weight(kind.name, scenario), kind)).collect();
+    for draws in (0..draws.between("faults", 0, 1, 3)).map(|nth| draws.fork("fault", nth)) {
+        let kind = draws.weighted("kind", &weights);
+        actions.push(match target_of(kind.name) {
+            TargetKind::Messages => Action::Messages(kind, senders::draw(&draws, scenario, kind)),
+            _ => Action::Fault(kind),
+        });
+    }
+    let failover =
+        faults::find(draws.pick::<&str>("failover", 0, &FAILOVERS)).filter(|_| draws.chance("fails-over", 0, 75));
+    actions.extend(failover.map(Action::Fault));
+    actions
+}
+
+/// Returns what a fault of the simulator strikes.
+pub fn target_of(name: &str) -> TargetKind {
+    scenario::fault::find(name).expect("the fault exists").target
+}
+
+fn fault_weight(name: &str, scenario: &Scenario) -> u64 {
+    let cluster = &scenario.cluster;
+    let is_old = cluster.properties.contains_key(VERSION_LIMIT);
+    let has_coordinator = scenario.first_group().is_some() || scenario.has_transactions();
+    let (weight, is_possible) = match (name, target_of(name)) {
+        // The budget `edge` loses nodes, after the timeline.
+        ("node-loss", _) => (0, false),
+        ("upgrade", _) => (150, is_old),
+        // A restore undoes changes to ACLs and topics, and may delete `__transaction_state`.
+        ("restore-quorum", _) => {
+            let has_operator = scenario.workloads.iter().any(|load| load.kind.is_operator());
+            (3, !is_old && !has_operator && !scenario.has_transactions() && scenario.timeline.is_empty())
+        }
+        ("voters-changed", _) => (4, !is_old && !cluster.dynamic_quorum && cluster.controllers > 1),
+        (_, TargetKind::Controller) => (6, !is_old && cluster.controllers > 1),
+        ("heartbeat-cut" | "data-cut" | "control-delay", _) => (5, !cluster.combined),
+        _ if name.contains("directory") => (10, cluster.log_directories > 1),
+        (_, TargetKind::Messages) => (if has_coordinator { 20 } else { 10 }, true),
+        (_, TargetKind::Client) => (if has_coordinator { 10 } else { 1 }, true),
+        ("partition" | "corrupt-files" | "clock-jump", _) => (6, true),
+        _ if FAILOVERS.contains(&name) => (4, true),
+        _ => (2, true),
+    };
+    weight * u64::from(is_possible)
+}
+
+fn operation_weights(scenario: &Scenario) -> Vec<(u64, OperationKind)> {
+    use OperationKind::*;
+    let (cluster, is_compacted) = (&scenario.cluster, scenario.is_compacted(&scenario.topics[0]));
+    let may_lose_data = scenario.budget() == Budget::Beyond;
+    let all = [
+        (Reassign, if cluster.brokers > 3 { 20 } else { 6 }, cluster.brokers > 1),
+        (Elect, 2, true),
+        (ElectUncleanly, 10, may_lose_data),
+        (Move, 30, cluster.log_directories > 1),
+        (Grow, if scenario.first_group().is_some() { 6 } else { 1 }, true),
+        (Throttle, 2, true),
+        (SetMinIsr, 4, true),
+        (SetCleanupPolicy, 4, is_compacted),
+        (SetConfig, 3, true),
+        (DeleteRecords, 6, !is_compacted),
+        // A broker that is unregistered leaves the ELR, as if it had lost its disk.
+        (Unregister, 3, may_lose_data),
+        (Finalize, 60, [VERSION_LIMIT, INITIAL_VERSION].iter().any(|key| cluster.properties.contains_key(*key))),
+    ];
+    all.into_iter().map(|(kind, weight, is_possible)| (weight * u64::from(is_possible), kind)).collect()
+}
+
+/// Draws a partition of the first topic. Mostly it is the first one, so that the steps meet.
+pub fn draw_partition(draws: &KeyedRng, scenario: &Scenario) -> PartitionName {
+    let topic = &scenario.topics[0];
+    let count = if draws.chance("any-partition", 0, 30) { topic.partitions } else { 1 };
+    PartitionName::new(&topic.name, PartitionIndex((draws.draw("partition", 0) % count as u64) as i32))
+}
+
+impl OperationKind {
+    /// Draws an operation for the time `at_ms`.
+    pub fn draw(self, draws: &KeyedRng, scenario: &Scenario, at_ms: u64) -> AdminOperation {
+        let (tp, topic) = (draw_partition(draws, scenario), &scenario.topics[0]);
+        let (name, replicas) = (topic.name.clone(), scenario.replicas(topic) as u64);
+        let brokers = draws.shuffled("brokers", (1..=scenario.cluster.brokers).map(BrokerId));
+        let set = |key: &str, value: String| AdminOperation::Set(topic.name.clone(), vec![(key.into(), value)]);
+        let is_rare = draws.chance("rare-form", 0, 25);
+        match self {
+            Self::Reassign if is_rare => AdminOperation::Cancel(tp),
+            Self::Reassign => {
+                let count = draws.between("count", 0, (replicas - 1).max(2), replicas + 1);
+                AdminOperation::Reassign(tp, brokers.into_iter().take(count as usize).collect())
+            }
+            Self::Elect => AdminOperation::Elect(tp),
+            Self::ElectUncleanly => AdminOperation::ElectUncleanly(tp),
+            Self::Move => AdminOperation::Move(tp, brokers[0]),
+            Self::Grow if is_rare => AdminOperation::Grow(protocol::topic_name::OFFSETS_TOPIC.into(), 5),
+            Self::Grow => AdminOperation::Grow(name, topic.partitions + draws.between("by", 0, 1, 3) as i32),
+            Self::Throttle => {
+                AdminOperation::Throttle(name, (!is_rare).then(|| draws.log_between("to", 0, 256, 8_192)))
+            }
+            Self::SetMinIsr => set("min.insync.replicas", draws.between("to", 0, 1, replicas).to_string()),
+            Self::SetCleanupPolicy => set("cleanup.policy", if is_rare { "compact" } else { "delete" }.into()),
+            Self::SetConfig => configs::change(draws, scenario),
+            Self::DeleteRecords => {
+                let written = records_per_s(scenario) * at_ms / 1_000 / topic.partitions as u64;
+                AdminOperation::Delete(tp, (!is_rare).then(|| Offset(draws.between("to", 0, 0, written) as i64)))
+            }
+            Self::Unregister => AdminOperation::Unregister(brokers[0]),
+            Self::Finalize if scenario.cluster.properties.contains_key(VERSION_LIMIT) => {
+                AdminOperation::Finalize(METADATA_VERSION.into(), METADATA_VERSION_RANGE.max)
+            }
+            Self::Finalize => AdminOperation::Finalize("transaction.version".into(), 2),
+        }
+    }
+}

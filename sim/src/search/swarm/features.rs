@@ -1,0 +1,218 @@
+//! Pure. The features that a generated scenario may have: further clients, and settings that enable a part of the
+//! brokers. Each is off in most seeds, and takes values that are extreme enough to matter within seconds.
+
+use super::{KeyedRng, ORDERS, RECORD_BYTES, millis, transactions};
+use metadata::image::METADATA_VERSION_RANGE;
+use scenario::{
+    DeliverySemantics, OPEN_PROPERTY, PropertyMap, Scenario, TimeSpan, TopicSpec, VERSION_LIMIT, Workload,
+    WorkloadKind::{self, *},
+};
+
+/// Changes a scenario, with draws of its own.
+type Feature = fn(&KeyedRng, &mut Scenario);
+
+/// The name of each feature, and the percentage of seeds that have it. A feature sees those above it.
+const FEATURES: &[(&str, u64, Feature)] = &[
+    ("long", 2, long),
+    ("batches", 15, |draws, it| it.workloads[0].properties.set("linger.ms", draws.between("linger", 0, 100, 500))),
+    ("weak-producer", 30, weak_producer),
+    ("consume", 30, |_, it| _ = add_client(it, Consume, ORDERS)),
+    ("reread", 8, |_, it| _ = add_client(it, Reread, ORDERS)),
+    ("raw", 4, raw),
+    ("group", 28, |draws, it| group(draws, it, ORDERS)),
+    ("recreate", 10, recreate),
+    ("transactions", 24, transactions::add),
+    ("commit", 8, commit),
+    ("inspect", 15, |_, it| add_client(it, Inspect, ORDERS).rate_per_s = 4),
+    ("compaction", 20, compaction),
+    ("retention", 12, retention),
+    ("flush", 5, flush),
+    ("log-directories", 20, log_directories),
+    ("follower-fetching", 12, follower_fetching),
+    ("secured", 8, secured),
+    ("unclean-elections", 5, |_, it| it.topics[0].properties.set("unclean.leader.election.enable", true)),
+    ("inherited-min-isr", 4, inherited_min_isr),
+    ("dynamic-quorum", 25, |_, it| it.cluster.dynamic_quorum = true),
+    ("old-metadata-version", 4, |_, it| it.cluster.properties.set(VERSION_LIMIT, METADATA_VERSION_RANGE.min)),
+    ("small-fetches", 50, small_fetches),
+];
+
+/// Adds the features that the seed draws, and names them in the title.
+pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
+    for (name, _, feature) in FEATURES.iter().filter(|(name, percent, _)| draws.chance(name, 0, *percent)) {
+        feature(&draws.fork(name, 1), scenario);
+        scenario.title += &format!(", {name}");
+    }
+}
+
+/// Adds one client with the rate of the producers.
+pub fn add_client<'a>(scenario: &'a mut Scenario, kind: WorkloadKind, topic: &str) -> &'a mut Workload {
+    scenario.workloads.push(Workload { rate_per_s: scenario.workloads[0].rate_per_s, ..Workload::new(kind, topic) });
+    scenario.workloads.last_mut().expect("a workload was added")
+}
+
+/// Adds a topic that is replicated like the first one.
+pub fn add_topic(scenario: &mut Scenario, name: &str, partitions: i32) {
+    let properties = PropertyMap::new();
+    scenario.topics.push(TopicSpec { name: name.into(), partitions, properties, ..scenario.topics[0].clone() });
+}
+
+/// Chooses eager rebalances, cooperative ones (KIP-429), the consumer protocol (KIP-848), or a mix of the last two.
+pub fn draw_rebalance_protocol(draws: &KeyedRng, workload: &mut Workload) {
+    match draws.draw("rebalance-protocol", 0) % 6 {
+        0 => {}
+        1 | 2 => workload.properties.set("group.protocol", "consumer"),
+        cooperative => {
+            workload.properties.set("partition.assignment.strategy", "cooperative-sticky");
+            workload.mixed_protocols = cooperative > 3;
+        }
+    }
+}
+
+/// Returns the most records that all clients together write in a second.
+pub fn records_per_s(scenario: &Scenario) -> u64 {
+    let writers = scenario.clients().filter(|load| matches!(load.kind, Produce | Transact));
+    let copies = if scenario.has_workload(&[Pipeline]) { 2 } else { 1 };
+    copies * writers.map(|load| u64::from(load.rate_per_s)).sum::<u64>()
+}
+
+/// Stretches the run over minutes with few records, so that things expire and the rare periodic jobs run.
+fn long(draws: &KeyedRng, scenario: &mut Scenario) {
+    scenario.duration = TimeSpan::millis(millis(scenario.duration) * draws.log_between("factor", 0, 5, 30));
+    scenario.workloads[0].rate_per_s = 1;
+}
+
+/// Adds a producer without idempotence. With a short delivery timeout, it also sees rejected records.
+fn weak_producer(draws: &KeyedRng, scenario: &mut Scenario) {
+    let properties = &mut add_client(scenario, Produce, ORDERS).properties;
+    properties.set("enable.idempotence", false);
+    match draws.weighted("acks", &[(1, "0"), (3, "1"), (3, "all")]) {
+        "all" => properties.set("delivery.timeout.ms", draws.log_between("gives-up", 0, 500, 5_000)),
+        acks => properties.set("acks", acks),
+    }
+}
+
+fn raw(draws: &KeyedRng, scenario: &mut Scenario) {
+    add_client(scenario, Raw, ORDERS);
+    scenario.cluster.properties.set("queued.max.request.bytes", draws.log_between("queued", 0, 65_536, 1 << 20));
+}
+
+fn group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
+    scenario.topics[0].partitions = draws.between("partitions", 0, 1, 6) as i32;
+    let members = add_client(scenario, Group, topic);
+    (members.clients, members.churn) = (draws.between("members", 0, 1, 4) as i32, true);
+    members.pattern = draws.chance("pattern", 0, 25).then(|| format!("{}.*", &topic[..topic.len() / 2]));
+    if draws.chance("at-most-once", 0, 20) {
+        members.delivers = DeliverySemantics::AtMostOnce;
+    }
+    draw_rebalance_protocol(draws, members);
+    let mut statics = Workload { clients: 2, ..members.clone() };
+    statics.properties.set("group.instance.id", "instance");
+    scenario.workloads.extend(draws.chance("static", 0, 30).then_some(statics));
+}
+
+/// Adds a topic that is deleted and created again, and clients that outlive it.
+fn recreate(draws: &KeyedRng, scenario: &mut Scenario) {
+    const FLEETING: &str = "fleeting";
+    add_topic(scenario, FLEETING, 1);
+    add_client(scenario, Recreate, FLEETING);
+    for (_, kind) in (0..).zip([Produce, Commit]).filter(|(nth, _)| draws.chance("outlives", *nth, 50)) {
+        add_client(scenario, kind, FLEETING);
+    }
+    if draws.chance("group", 0, 30) {
+        group(draws, scenario, FLEETING);
+    }
+}
+
+fn commit(draws: &KeyedRng, scenario: &mut Scenario) {
+    let clients = add_client(scenario, Commit, ORDERS);
+    (clients.clients, clients.rate_per_s) = (draws.log_between("clients", 0, 1, 12) as i32, 2);
+}
+
+/// Compacts the first topic. Its tombstones and markers may expire within a second, unless a producer without
+/// idempotence hides which record of a key is the last.
+fn compaction(draws: &KeyedRng, scenario: &mut Scenario) {
+    let keys = draws.log_between("keys", 0, 2, 6 * records_per_s(scenario)) as u32;
+    scenario.workloads.iter_mut().for_each(|workload| workload.keys = Some(keys));
+    let is_weak = scenario.workloads.iter().any(|load| load.properties.contains_key("enable.idempotence"));
+    let (least, most) = if is_weak { (15_000, 60_000) } else { (50, 10_000) };
+    let properties = &mut scenario.topics[0].properties;
+    properties.set("cleanup.policy", "compact");
+    properties.set("min.cleanable.dirty.ratio", "0.01");
+    properties.set("segment.bytes", draws.log_between("segment", 0, 512, 1_536));
+    properties.set("delete.retention.ms", draws.log_between("delete-retention", 0, least, most));
+    properties.set("file.delete.delay.ms", 1_000);
+}
+
+fn retention(draws: &KeyedRng, scenario: &mut Scenario) {
+    let properties = &mut scenario.topics[0].properties;
+    if !properties.contains_key("cleanup.policy") {
+        properties.set(
+            draws.pick::<&str>("limit", 0, &["retention.ms", "retention.bytes"]),
+            draws.log_between("is", 0, 1_000, 8_000),
+        );
+        properties.set("segment.bytes", draws.log_between("segment", 0, 512, 2_048));
+        properties.set("file.delete.delay.ms", 1_000);
+    }
+}
+
+fn flush(_: &KeyedRng, scenario: &mut Scenario) {
+    scenario.topics[0].properties.set("flush.messages", 1);
+    add_client(scenario, Consume, ORDERS);
+}
+
+/// Gives each broker two disks. A move between them may be hardly faster than the producers.
+fn log_directories(draws: &KeyedRng, scenario: &mut Scenario) {
+    scenario.cluster.log_directories = 2;
+    if draws.chance("throttled", 0, 50) {
+        let share = records_per_s(scenario) * RECORD_BYTES / scenario.topics[0].partitions as u64;
+        let properties = &mut scenario.cluster.properties;
+        properties.set("replica.alter.log.dirs.io.max.bytes.per.second", draws.between("rate", 0, share, 2 * share));
+        properties.set("alter.log.dirs.replication.quota.window.num", 2);
+    }
+}
+
+/// Lets consumers fetch from followers (KIP-392). Clients take the racks in turn, so one of two is near a follower.
+fn follower_fetching(draws: &KeyedRng, scenario: &mut Scenario) {
+    add_client(scenario, Consume, ORDERS).clients = 2;
+    let (brokers, cluster) = (scenario.cluster.brokers as u64, &mut scenario.cluster);
+    cluster.racks = (1..=draws.between("racks", 0, brokers.min(2), brokers)).map(|it| format!("rack-{it}")).collect();
+    cluster.properties.set("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector");
+}
+
+/// Makes all clients log in. Tenants send requests while their ACLs change, and quotas throttle the other clients.
+fn secured(draws: &KeyedRng, scenario: &mut Scenario) {
+    const SHARED: &str = "shared";
+    scenario.cluster.secured = true;
+    if draws.chance("open", 0, 30) {
+        scenario.cluster.properties.set(OPEN_PROPERTY, true);
+    }
+    if draws.chance("reauthenticates", 0, 30) {
+        scenario.cluster.properties.set("connections.max.reauth.ms", draws.log_between("session", 0, 5_000, 15_000));
+    }
+    add_topic(scenario, SHARED, 1);
+    // The rate is low, so that the fetches of tenants wait.
+    add_client(scenario, Produce, SHARED).rate_per_s = 3;
+    let tenants = add_client(scenario, Tenant, SHARED);
+    (tenants.clients, tenants.rate_per_s) = (3, 2 * tenants.rate_per_s);
+    add_client(scenario, Acls, SHARED).rate_per_s = 1;
+    if draws.chance("quotas", 0, 40) {
+        add_client(scenario, Quotas, SHARED).rate_per_s = records_per_s(scenario) as u32;
+    }
+}
+
+/// Lets the topics inherit `min.insync.replicas` from nodes that disagree, as during a rolling change.
+fn inherited_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
+    scenario.topics.iter_mut().for_each(|topic| topic.min_insync_replicas = None);
+    for id in scenario.cluster.nodes() {
+        let properties = scenario.cluster.node_properties.entry(id.to_string()).or_default();
+        properties.set("min.insync.replicas", draws.between("value", id as u64, 1, 2));
+    }
+}
+
+/// Makes followers catch up in many fetches. Each has at least four times what is produced during its round trip.
+fn small_fetches(draws: &KeyedRng, scenario: &mut Scenario) {
+    let round_trip_us = 2 * scenario.cluster.delay_us.1 + 5_000;
+    let least = (4 * records_per_s(scenario) * RECORD_BYTES * round_trip_us / 1_000_000).max(512);
+    scenario.cluster.properties.set("replica.fetch.max.bytes", draws.log_between("bytes", 0, least, 4 * least));
+}

@@ -1,0 +1,211 @@
+//! Pure. Says who sends each API, so that a fault of messages, or a step that waits for one, meets traffic.
+
+use super::KeyedRng;
+use crate::{
+    access::requests::TENANT_APIS,
+    world::faults::{FaultKind, hold},
+};
+use Sender::*;
+use protocol::api::{self, ApiKey};
+use scenario::{Scenario, Workload, WorkloadKind, WorkloadKind::*};
+
+/// The APIs on whose timing replication depends.
+const REPLICATION: [ApiKey; 4] = [api::ALTER_PARTITION, api::FETCH, api::BROKER_HEARTBEAT, api::METADATA_FETCH];
+/// The APIs that start a connection. They mean nothing on another one, so they cannot be late.
+const HANDSHAKES: [ApiKey; 4] =
+    [api::API_VERSIONS, api::SASL_HANDSHAKE, api::SASL_AUTHENTICATE, api::BROKER_AUTHENTICATE];
+
+/// The parties that send an API.
+#[derive(Clone, Copy)]
+enum Sender {
+    /// The clients of these workloads.
+    Clients(&'static [WorkloadKind]),
+    /// The clients of the workloads that meet a condition.
+    ClientsIf(fn(&Scenario, &Workload) -> bool),
+    /// The nodes of a selector.
+    Nodes(&'static str),
+    /// The nodes of a selector, if the scenario meets a condition.
+    NodesIf(&'static str, fn(&Scenario) -> bool),
+}
+
+impl Sender {
+    fn includes(self, scenario: &Scenario, workload: &Workload) -> bool {
+        match self {
+            Clients(kinds) => kinds.contains(&workload.kind),
+            ClientsIf(sends) => sends(scenario, workload),
+            Nodes(_) | NodesIf(..) => false,
+        }
+    }
+}
+
+const LEADER: &str = "leader of orders-0";
+const FOLLOWER: &str = "follower of orders-0";
+const BROKERS: &str = "all brokers";
+const CONTROLLER: &str = "active controller";
+
+const PRODUCERS: Sender = ClientsIf(|_, load| load.kind.produces());
+const CONSUMERS: Sender = ClientsIf(|_, load| load.kind.consumes());
+const MEMBERS: Sender = ClientsIf(|_, load| load.kind.joins_group());
+const CLASSIC_MEMBERS: Sender = ClientsIf(|_, load| load.kind.joins_group() && !is_consumer_protocol(load));
+const TRANSACTORS: Sender = ClientsIf(|_, load| load.is_transactional());
+const COMMITTERS: Sender = ClientsIf(|_, load| load.kind == Pipeline || load.transactions.offsets_percent > 0);
+const LOGINS: Sender = ClientsIf(|scenario, _| scenario.cluster.secured);
+
+/// The senders of each API, apart from tenants, which send every API of clients.
+const SENDERS: &[(ApiKey, Sender)] = &[
+    (api::PRODUCE, PRODUCERS),
+    (api::FETCH, CONSUMERS),
+    (api::FETCH, Nodes(FOLLOWER)),
+    (api::LIST_OFFSETS, CONSUMERS),
+    (api::LIST_OFFSETS, NodesIf(BROKERS, deletes_records)),
+    (api::LIST_OFFSETS, Clients(&[Inspect])),
+    (api::METADATA, ClientsIf(|_, _| true)),
+    (api::OFFSET_COMMIT, Clients(&[Group, Commit])),
+    (api::OFFSET_FETCH, MEMBERS),
+    (api::OFFSET_FETCH, Clients(&[Commit])),
+    (api::FIND_COORDINATOR, Clients(&[Commit])),
+    (api::FIND_COORDINATOR, MEMBERS),
+    (api::FIND_COORDINATOR, TRANSACTORS),
+    (api::JOIN_GROUP, CLASSIC_MEMBERS),
+    (api::HEARTBEAT, CLASSIC_MEMBERS),
+    (api::LEAVE_GROUP, CLASSIC_MEMBERS),
+    (api::SYNC_GROUP, CLASSIC_MEMBERS),
+    (api::DESCRIBE_GROUPS, Clients(&[Inspect])),
+    (api::LIST_GROUPS, Clients(&[Inspect])),
+    (api::SASL_HANDSHAKE, LOGINS),
+    (api::API_VERSIONS, ClientsIf(|_, _| true)),
+    (api::API_VERSIONS, Nodes(BROKERS)),
+    (api::CREATE_TOPICS, Clients(&[Recreate])),
+    (api::DELETE_TOPICS, Clients(&[Recreate])),
+    (api::DELETE_RECORDS, Clients(&[DeleteRecords])),
+    (api::INIT_PRODUCER_ID, PRODUCERS),
+    (api::OFFSET_FOR_LEADER_EPOCH, CONSUMERS),
+    (api::OFFSET_FOR_LEADER_EPOCH, Clients(&[Inspect])),
+    (api::ADD_PARTITIONS_TO_TXN, TRANSACTORS),
+    (api::ADD_PARTITIONS_TO_TXN, NodesIf(BROKERS, Scenario::has_transactions)),
+    (api::ADD_OFFSETS_TO_TXN, COMMITTERS),
+    (api::END_TXN, TRANSACTORS),
+    (api::WRITE_TXN_MARKERS, NodesIf("transaction coordinator", Scenario::has_transactions)),
+    (api::TXN_OFFSET_COMMIT, COMMITTERS),
+    (api::CREATE_ACLS, Clients(&[Acls])),
+    (api::DELETE_ACLS, Clients(&[Acls])),
+    (api::SASL_AUTHENTICATE, LOGINS),
+    (api::CREATE_PARTITIONS, Clients(&[Grow])),
+    (api::ELECT_LEADERS, Clients(&[Reassign])),
+    (api::INCREMENTAL_ALTER_CONFIGS, Clients(&[Reconfigure, Throttle])),
+    (api::ALTER_PARTITION_REASSIGNMENTS, Clients(&[Reassign])),
+    (api::ALTER_CLIENT_QUOTAS, Clients(&[Quotas])),
+    (api::ALTER_USER_SCRAM_CREDENTIALS, Clients(&[Acls])),
+    (api::ALTER_PARTITION, Nodes(BROKERS)),
+    (api::ENVELOPE, Nodes(BROKERS)),
+    (api::DESCRIBE_CLUSTER, Nodes(BROKERS)),
+    (api::BROKER_REGISTRATION, Nodes(BROKERS)),
+    (api::BROKER_HEARTBEAT, Nodes(LEADER)),
+    (api::BROKER_HEARTBEAT, Nodes(FOLLOWER)),
+    (api::DESCRIBE_TRANSACTIONS, Clients(&[Inspect])),
+    (api::LIST_TRANSACTIONS, Clients(&[Inspect])),
+    (api::ALLOCATE_PRODUCER_IDS, Nodes(BROKERS)),
+    (api::CONSUMER_GROUP_HEARTBEAT, ClientsIf(|_, load| load.mixed_protocols || is_consumer_protocol(load))),
+    (api::CONSUMER_GROUP_DESCRIBE, Clients(&[Inspect])),
+    (api::ASSIGN_REPLICAS_TO_DIRS, NodesIf(BROKERS, |scenario| scenario.cluster.log_directories > 1)),
+    (api::RAFT, NodesIf(CONTROLLER, has_several_controllers)),
+    (api::RAFT, NodesIf("all controllers", has_several_controllers)),
+    (api::METADATA_FETCH, Nodes(LEADER)),
+    (api::METADATA_FETCH, Nodes(FOLLOWER)),
+    (api::BROKER_PROBE, Nodes(CONTROLLER)),
+    (api::REPLICA_LOG_INFO, NodesIf(BROKERS, |scenario| scenario.budget() == scenario::Budget::Beyond)),
+    (api::PRODUCER_SNAPSHOT, NodesIf(BROKERS, deletes_records)),
+    (api::BROKER_AUTHENTICATE, Nodes(BROKERS)),
+];
+
+fn is_consumer_protocol(workload: &Workload) -> bool {
+    workload.kind.joins_group() && workload.properties.get("group.protocol").is_some_and(|name| name == "consumer")
+}
+
+fn deletes_records(scenario: &Scenario) -> bool {
+    scenario.removal_from(&scenario.topics[0].name).deletes
+}
+
+fn has_several_controllers(scenario: &Scenario) -> bool {
+    scenario.cluster.initial_voters().len() > 1
+}
+
+/// An API that has traffic in a scenario.
+#[derive(Clone)]
+pub struct Traffic {
+    /// The name of the API.
+    pub api: &'static str,
+    /// The selectors of its senders.
+    pub senders: Vec<String>,
+    key: ApiKey,
+    sender: Sender,
+}
+
+impl Traffic {
+    /// Returns how often to choose this API. Those that change a coordinator's state are sent by few scenarios.
+    fn weight(&self) -> u64 {
+        const OF_COORDINATORS: [&str; 7] =
+            ["Txn", "JoinGroup", "SyncGroup", "GroupHeartbeat", "OffsetCommit", "DeleteTopics", "Produce"];
+        match self.sender {
+            Clients([Tenant]) => 1,
+            Nodes(_) if self.key == api::ALTER_PARTITION => 24,
+            Nodes(_) if REPLICATION.contains(&self.key) => 8,
+            _ if OF_COORDINATORS.iter().any(|end| self.api.ends_with(end)) || self.key == api::WRITE_TXN_MARKERS => 24,
+            _ => 2,
+        }
+    }
+}
+
+fn traffic(scenario: &Scenario) -> Vec<Traffic> {
+    let of_row = |(key, sender): (ApiKey, Sender)| {
+        let senders: Vec<String> = match sender {
+            Nodes(selector) => vec![selector.into()],
+            NodesIf(selector, sends) => sends(scenario).then(|| selector.into()).into_iter().collect(),
+            Clients(_) | ClientsIf(_) => {
+                let sending = (1..).zip(scenario.clients()).filter(|(_, workload)| sender.includes(scenario, workload));
+                sending.map(|(number, _)| format!("client {number}")).collect()
+            }
+        };
+        Some(Traffic { api: api::find(key)?.name, senders, key, sender }).filter(|it| !it.senders.is_empty())
+    };
+    SENDERS
+        .iter()
+        .copied()
+        .chain(TENANT_APIS.iter().map(|row| (row.key, Clients(&[Tenant]))))
+        .filter_map(of_row)
+        .collect()
+}
+
+fn draw_among(draws: &KeyedRng, scenario: &Scenario, is_wanted: impl Fn(&Traffic) -> bool) -> Option<Traffic> {
+    let all = traffic(scenario);
+    let weights: Vec<_> = all.iter().filter(|it| is_wanted(it)).map(|it| (it.weight(), it)).collect();
+    (!weights.is_empty()).then(|| draws.weighted("api", &weights).clone())
+}
+
+/// Draws the API for a fault of messages.
+pub fn draw(draws: &KeyedRng, scenario: &Scenario, fault: &FaultKind) -> Traffic {
+    let is_possible = |it: &Traffic| fault.name != hold::LATE.name || !HANDSHAKES.contains(&it.key);
+    draw_among(draws, scenario, is_possible).expect("every cluster has heartbeats")
+}
+
+/// Draws an API that a client other than a tenant sends on an open connection.
+pub fn draw_client_api(draws: &KeyedRng, scenario: &Scenario) -> Option<&'static str> {
+    let is_observed = |it: &Traffic| !matches!(it.sender, Clients([Tenant]) | Nodes(_) | NodesIf(..));
+    draw_among(draws, scenario, |it| is_observed(it) && !HANDSHAKES.contains(&it.key)).map(|it| it.api)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::search::swarm;
+    use collections::SortedSet;
+
+    #[test]
+    fn swarm_can_delay_every_api() {
+        let delayed: SortedSet<ApiKey> =
+            (0..200).flat_map(|seed| traffic(&swarm::scenario(seed))).map(|it| it.key).collect();
+        for api in api::API_TABLE {
+            assert!(delayed.contains(&api.key), "add the senders of {} to the table", api.name);
+        }
+    }
+}

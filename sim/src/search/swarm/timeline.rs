@@ -1,0 +1,218 @@
+//! Pure. Turns actions into steps. Independent steps would rarely meet, so a step often depends on something else: it
+//! follows the start or the end of an earlier step, strikes the same node, strikes all nodes in turn, or waits for a change
+//! in the cluster or for a client's message.
+
+use super::{
+    KeyedRng,
+    actions::{Action, draw_partition, target_of},
+    draw_strength, millis, senders, with_strength,
+};
+use crate::world::faults::FaultKind;
+use scenario::{Budget, ClientSplit, Scenario, TimeSpan, TimelineStep, fault::TargetKind};
+use transactions::metadata::TransactionState;
+
+/// The faults that may accompany a restore of the quorum: they change leaders and ISRs, but destroy no data.
+const RESTORE_SAFE_FAULTS: [&str; 8] =
+    ["kill", "restart", "pause", "isolate", "partition", "data-cut", "heartbeat-cut", "reset"];
+
+/// Adds `count` of these actions to a timeline. They start from `first_ms` to about `last_ms`.
+pub fn extend(
+    draws: &KeyedRng,
+    actions: &[Action],
+    count: u64,
+    (first_ms, last_ms): (u64, u64),
+    scenario: &mut Scenario,
+) {
+    let waiting_percent = draws.weighted("waiting", &[(2, 0), (2, 25), (1, 60)]);
+    for draws in (0..count).map(|nth| draws.fork("step", nth)) {
+        let earlier = (!scenario.timeline.is_empty()).then(|| draws.pick("earlier", 0, &scenario.timeline));
+        let following = earlier.filter(|_| draws.chance("follows", 0, 40)).and_then(|step| {
+            let from = if draws.chance("follows-end", 0, 50) { step.first_end() } else { step.at };
+            Some(millis(from?) + draws.log_between("gap", 0, 5, 4_000)).filter(|at| (first_ms..last_ms).contains(at))
+        });
+        let at_ms = following.unwrap_or_else(|| draws.between("at", 0, first_ms, last_ms));
+        let waits = following.is_none() && draws.chance("waits", 0, waiting_percent);
+        let steps = StepDraw { draws, scenario, earlier, at_ms, waits }.steps(draws.pick("action", 0, actions));
+        scenario.timeline.extend(steps);
+    }
+    restrict_for_restore(scenario);
+}
+
+/// Draws the steps for one use of an action.
+#[derive(Clone, Copy)]
+struct StepDraw<'a> {
+    draws: KeyedRng,
+    scenario: &'a Scenario,
+    /// A step whose node this one may strike too.
+    earlier: Option<&'a TimelineStep>,
+    at_ms: u64,
+    /// Whether the step waits for a condition from that time on.
+    waits: bool,
+}
+
+impl StepDraw<'_> {
+    fn steps(&self, action: &Action) -> Vec<TimelineStep> {
+        let Self { draws, scenario, at_ms, .. } = self;
+        match action {
+            Action::Operation(kind) => vec![TimelineStep {
+                operation: Some(kind.draw(draws, scenario, *at_ms).to_string()),
+                every: draws
+                    .chance("repeats", 0, 15)
+                    .then(|| self.time("every", 500, 3_000))
+                    .filter(|_| !self.is_long()),
+                ..self.start()
+            }],
+            Action::Messages(kind, traffic) => {
+                // Some APIs are sent only at the start, or rarely.
+                let is_lasting = self.earlier.is_none() && draws.chance("lasting", 0, 50);
+                let at = Some(TimeSpan::millis(if is_lasting { 0 } else { *at_ms }));
+                let step = TimelineStep {
+                    duration: (!is_lasting).then(|| self.time("lasts", 2_000, kind.max_duration_ms)),
+                    api: Some(traffic.api.into()),
+                    node: Some(draws.pick("sender", 0, &traffic.senders).clone()),
+                    fault: Some(kind.name.into()),
+                    at,
+                    ..TimelineStep::default()
+                };
+                // The longest delays exceed the timeouts of requests and sessions.
+                vec![with_strength(step, Some(draws.log_between("delay", 0, 100, 8_000)))]
+            }
+            Action::Fault(kind) => match target_of(kind.name) {
+                TargetKind::Client => vec![self.client_fault(kind)],
+                TargetKind::Cluster => vec![Self { waits: false, ..*self }.fault(kind, None)],
+                _ if draws.chance("in-turn", 0, 12) => self.in_turn(kind),
+                target => vec![self.fault(kind, Some(self.node(target)))],
+            },
+        }
+    }
+
+    fn is_long(&self) -> bool {
+        millis(self.scenario.duration) > 3 * super::DURATION_MS.1
+    }
+
+    fn time(&self, key: &str, least_ms: u64, most_ms: u64) -> TimeSpan {
+        TimeSpan::millis(self.draws.log_between(key, 0, least_ms, most_ms))
+    }
+
+    /// Returns a step that has only its start.
+    fn start(&self) -> TimelineStep {
+        TimelineStep {
+            at: Some(TimeSpan::millis(self.at_ms)),
+            when: self.waits.then(|| self.condition(&self.draws)),
+            after: (self.waits && self.draws.chance("delayed", 0, 50)).then(|| self.time("after", 1, 500)),
+            ..TimelineStep::default()
+        }
+    }
+
+    fn condition(&self, draws: &KeyedRng) -> String {
+        let states = TransactionState::ALL.map(|state| state.name());
+        let records = [&states[..], &["NextProducerId"; 2]].concat();
+        let of_transaction = || format!("transaction_records({}) changes", draws.pick("record", 0, &records));
+        let of_others = match draws.draw("condition", 0) % 3 {
+            0 => self.scenario.has_transactions().then(of_transaction),
+            1 => self.message(draws),
+            _ => None,
+        };
+        let measure = draws.pick("measure", 0, &["leader_epoch", "isr", "partition_epoch"]);
+        of_others.unwrap_or_else(|| format!("{measure}({}) changes", draw_partition(draws, self.scenario)))
+    }
+
+    /// Returns a condition that holds at a step of a client's protocol.
+    fn message(&self, draws: &KeyedRng) -> Option<String> {
+        let api = senders::draw_client_api(draws, self.scenario)?;
+        Some(format!("{}({api}) changes", draws.pick("direction", 0, &["requests", "responses"])))
+    }
+
+    /// Returns a fault of any client, or of the one that sends or receives a message.
+    fn client_fault(&self, kind: &FaultKind) -> TimelineStep {
+        let step = self.fault(kind, None);
+        TimelineStep {
+            when: self.message(&self.draws).filter(|_| self.draws.chance("at-message", 0, 50)),
+            after: None,
+            ..step
+        }
+    }
+
+    fn fault(&self, kind: &FaultKind, node: Option<String>) -> TimelineStep {
+        let (draws, longest) = (&self.draws, kind.max_duration_ms.clamp(100, 10_000));
+        // Half of the faults end before a timeout can, and the others around the timeouts.
+        let least = if draws.chance("brief", 0, 45) { 20 } else { longest / 3 };
+        let other = Self { draws: draws.fork("other", 0), ..*self };
+        let splits_clients = kind.name == "isolate" && draws.chance("splits-clients", 0, 70);
+        let step = TimelineStep {
+            fault: Some(kind.name.into()),
+            node,
+            other: (target_of(kind.name) == TargetKind::Link).then(|| other.peer()),
+            duration: Some(self.time("lasts", least, longest)),
+            until: (self.waits && draws.chance("until", 0, 30)).then(|| self.condition(&other.draws)),
+            clients: if splits_clients { ClientSplit::Half } else { ClientSplit::All },
+            ..self.start()
+        };
+        with_strength(step, draw_strength(draws, "strength", 0, kind))
+    }
+
+    /// Returns a fault for each of the nodes, or for all but one, one after another.
+    fn in_turn(&self, kind: &FaultKind) -> Vec<TimelineStep> {
+        let gap_ms = self.draws.log_between("turn", 0, 20, 2_000);
+        let nodes = self.draws.shuffled("order", self.candidates(target_of(kind.name)));
+        let fault = |(nth, id): (u64, i32)| {
+            let (draws, at_ms) = (self.draws.fork("turn", nth), self.at_ms + nth * gap_ms);
+            let step = Self { draws, at_ms, waits: false, ..*self }.fault(kind, Some(id.to_string()));
+            TimelineStep { duration: step.duration.max(self.fault(kind, None).duration), ..step }
+        };
+        (0..).zip(nodes.into_iter().skip(self.draws.between("spared", 0, 0, 1) as usize)).map(fault).collect()
+    }
+
+    fn candidates(&self, target: TargetKind) -> Vec<i32> {
+        let cluster = &self.scenario.cluster;
+        match target {
+            TargetKind::Controller => cluster.initial_voters(),
+            TargetKind::Node | TargetKind::Link if self.draws.chance("any-node", 0, 30) => cluster.nodes(),
+            _ => (1..=cluster.brokers).collect(),
+        }
+    }
+
+    /// Draws a selector, by role or by id.
+    fn node(&self, target: TargetKind) -> String {
+        let Self { draws, scenario, .. } = self;
+        let (any, tp) = (draws.pick("node", 0, &self.candidates(target)).to_string(), draw_partition(draws, scenario));
+        let of_brokers = u64::from(target != TargetKind::Controller);
+        let same = self.earlier.filter(|step| step.api.is_none()).and_then(|step| step.node.as_deref());
+        let same = same.filter(|it| it.parse().map_or(it.contains(" of "), |id| self.candidates(target).contains(&id)));
+        let selectors = [
+            (6, any.as_str()),
+            (4 * of_brokers, same.unwrap_or(&any)),
+            (6 * of_brokers, &format!("leader of {tp}")),
+            (2 * of_brokers, &format!("follower of {tp}")),
+            (7 * of_brokers * u64::from(scenario.first_group().is_some()), "group coordinator"),
+            (7 * of_brokers * u64::from(scenario.has_transactions()), "transaction coordinator"),
+            (2 * scenario.cluster.controllers as u64 * u64::from(target != TargetKind::Broker), "active controller"),
+            (u64::from(target == TargetKind::Node), "all"),
+        ];
+        draws.weighted("role", &selectors).to_owned()
+    }
+
+    /// Draws the other end of a link.
+    fn peer(&self) -> String {
+        let one = self.node(TargetKind::Link);
+        self.draws.weighted("peers", &[(2, one.as_str()), (1, "all controllers"), (1, "all brokers")]).to_owned()
+    }
+}
+
+/// Restricts a scenario with a restore to what the procedure guarantees. A restore undoes admin operations since the
+/// backup, and preserves all records only if the brokers are reachable afterwards (docs/upgrading.md). The scenario
+/// therefore keeps only some faults between the backup and the restore.
+fn restrict_for_restore(scenario: &mut Scenario) {
+    let restores = scenario.timeline.iter().filter(|step| step.fault.as_deref() == Some("restore-quorum"));
+    let Some(restore) = restores.max_by_key(|step| step.duration).cloned() else { return };
+    let end = restore.first_end().unwrap_or(scenario.duration);
+    scenario.timeline.retain_mut(|step| {
+        let left = TimeSpan(end.0.saturating_sub(step.at.unwrap_or_default().0));
+        step.duration = Some(step.duration.map_or(left, |duration| duration.min(left)));
+        let is_between = step.when.is_none() && step.every.is_none() && (restore.at..Some(end)).contains(&step.at);
+        is_between && step.fault.as_deref().is_some_and(|kind| RESTORE_SAFE_FAULTS.contains(&kind))
+    });
+    scenario.timeline.insert(0, restore);
+    scenario.topics[0].properties.remove("unclean.leader.election.enable");
+    scenario.generated.get_or_insert_default().budget = Budget::Within;
+}
