@@ -197,7 +197,7 @@ impl Raft {
         voter.server.get_or_init(|| raft.server_metrics());
         voter.leadership.get_or_init(|| leadership.clone());
         let prepared = async {
-            voter.check_directory_id()?;
+            voter.check_directory_id(log.memberships().pop().or_else(|| machine.first_membership()))?;
             voter.begin_change().await
         };
         if let Err(error) = prepared.await {

@@ -10,7 +10,7 @@ use super::{
     applied::AppliedMetadata,
     log_store::LogStore,
     members::{Members, ReplicaKey},
-    types::{LogId, RaftTypes, StoredMembership, Vote},
+    types::{LogId, RaftTypes, Membership, StoredMembership, Vote},
 };
 use collections::SortedMap;
 use openraft::metrics::RaftServerMetrics;
@@ -296,12 +296,14 @@ impl LocalVoter {
         *self.participation.borrow() == Participation::Voting
     }
 
-    /// Checks that a log with which this controller has caught up is its own.
+    /// Checks that a log with which this controller has caught up is its own. `last` is its last membership, which
+    /// [`Self::members`] returns only once Raft has published its first metrics.
     ///
     /// # Errors
     /// The log has another directory for this node id.
-    pub fn check_directory_id(&self) -> Result<(), RaftStartError> {
-        match self.members().predecessor_of(self.quorum.key()).filter(|_| self.is_voting()) {
+    pub fn check_directory_id(&self, last: Option<Membership>) -> Result<(), RaftStartError> {
+        let logged = last.and_then(|last| Members::of_dynamic(&StoredMembership::new(None, last)));
+        match logged.unwrap_or_else(|| self.quorum.first_members()).predecessor_of(self.quorum.key()).filter(|_| self.is_voting()) {
             Some(other) => Err(RaftStartError::OtherDirectoryId { in_log: other.directory_id }),
             None => Ok(()),
         }

@@ -1,5 +1,6 @@
-//! The liveness check with faults left in place, as in TigerBeetle's VOPR. After the timeline, only the faults that touch
-//! a healthy core end. Once failure detection has acted on the others, all clients must make progress.
+//! The liveness check with faults left in place, as in TigerBeetle's VOPR. After the timeline, only the faults that
+//! touch a healthy core end. Once failure detection has acted on the others, the healthy brokers must be unfenced, and
+//! all clients must make progress.
 //!
 //! Roles move meanwhile, so the core is chosen again on each tick, and the check starts again if another fault has to
 //! end. Admin clients go on, because they assume a healed network when they stop.
@@ -59,11 +60,13 @@ impl Runner {
                 emit(|| ClusterEvent::Operation { what: "check progress with the remaining faults".into() });
                 written = Some(self.begin_progress_check());
             }
-            let stalled = match &written {
-                Some(written) => self
+            let fenced = lasting.healthy_brokers.iter().find(|id| !self.cluster.ledger().image.is_active(**id));
+let stalled = match (&written, fenced) {
+(Some(_), Some(id)) => format!("broker {id} reaches the active controller, but stays fenced"),
+                (Some(written), None) => self
                     .stalled_client(running, written)
                     .or_else(|| self.stalled_transaction(running).filter(|_| !has_rivals))?,
-                None => "no controller stays active".to_owned(),
+                (None, _) => "no controller stays active".to_owned(),
             };
             if now_ns() > healed_at + election + detection + PROGRESS_TIMEOUT_NS + self.allowance_ns() {
                 return Some(stalled);

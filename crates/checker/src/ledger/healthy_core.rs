@@ -54,6 +54,8 @@ pub struct LastingFaults {
     pub ids: Vec<u32>,
     /// When the last of them began, in nanoseconds.
     pub since: u64,
+    /// The brokers that they neither impair nor keep from the active controller.
+    pub healthy_brokers: Vec<BrokerId>,
 }
 
 /// The cluster under some of its faults.
@@ -79,6 +81,10 @@ impl Faulted<'_> {
     /// Returns the hosts to which this one has a faulty link.
     fn peers(&self, host: Option<BrokerId>) -> impl Iterator<Item = BrokerId> {
         self.links().filter(move |(from, _)| Some(*from) == host).map(|(_, to)| to)
+    }
+
+    fn is_impaired(&self, host: BrokerId) -> bool {
+        self.obstacles.iter().any(|it| it.nodes.contains(&host))
     }
 
     fn is_silent(&self, node: BrokerId) -> bool {
@@ -140,12 +146,11 @@ impl Faulted<'_> {
     fn status(&self, tp: TopicPartition, client: BrokerId) -> CoreStatus {
         let ledger = self.ledger;
         let Some(state) = ledger.image.partition(tp) else { return CoreStatus::Missing };
-        let is_impaired = |id: BrokerId| self.obstacles.iter().any(|it| it.nodes.contains(&id));
         let leader = state.leader.filter(|id| self.may_keep_session(*id));
         // The metadata of the brokers that may get no updates, but answer this client.
         let views = || {
             let brokers = ledger.image.brokers().map(|(id, _)| id).filter(|id| self.may_reach(client, *id));
-            let faulty = brokers.filter(|id| is_impaired(*id) || self.peers(Some(*id)).next().is_some());
+            let faulty = brokers.filter(|id| self.is_impaired(*id) || self.peers(Some(*id)).next().is_some());
             faulty.map(|id| ledger.image_of(id))
         };
         // A client asks only the brokers that its metadata lists, and so may never leave one that omits the leader.
@@ -153,7 +158,7 @@ impl Faulted<'_> {
             views().any(|view| view.partition(tp).is_none() || leader.is_some_and(|id| !view.is_active(id)));
         let is_current = views().all(|view| view.partition(tp).is_some_and(|it| it.leader == state.leader));
         let mut configs = ledger.image.configs.iter().flat_map(|(_, configs)| configs.keys());
-        if is_impaired(client) || is_misled || self.peers(leader).any(|id| id == client) {
+        if self.is_impaired(client) || is_misled || self.peers(leader).any(|id| id == client) {
             CoreStatus::Missing
         } else if is_current && self.has_core(tp, state, false) {
             CoreStatus::Ready
@@ -240,7 +245,9 @@ impl Ledger {
         }
         let kept = || faulted.obstacles.iter().filter(|it| it.id.is_some());
         let since = kept().filter(|it| !it.nodes.is_empty() || !it.links.is_empty()).map(|it| it.began_at).max();
-        since.map(|since| LastingFaults { ids: kept().filter_map(|it| it.id).collect(), since }).unwrap_or_default()
+        let is_healthy = |id: &BrokerId| !faulted.is_impaired(*id) && faulted.peers(faulted.controller()).all(|it| it != *id);
+        let healthy_brokers = self.image.brokers().map(|(id, _)| id).filter(is_healthy).collect();
+        since.map(|since| LastingFaults { ids: kept().filter_map(|it| it.id).collect(), since, healthy_brokers }).unwrap_or_default()
     }
 }
 
