@@ -201,6 +201,8 @@ fn smaller_cluster(base: &Scenario) -> Vec<Scenario> {
             one.cluster.controllers = one.cluster.controllers.min(3);
         }
     });
+    with(&|one| one.lasting_faults = false);
+    with(&|one| one.cluster.link_delay_max = Default::default());
     with(&|one| one.cluster.delay_us = ClusterSpec::default().delay_us);
     with(&|one| one.cluster.rack_delay = TimeSpan::default());
     with(&|one| one.cluster.combined = true);

@@ -96,6 +96,7 @@ fn fault_weight(name: &str, scenario: &Scenario) -> u64 {
         _ if name.contains("directory") => (10, cluster.log_directories > 1),
         (_, TargetKind::Messages) => (if has_coordinator { 20 } else { 10 }, true),
         (_, TargetKind::Client) => (if has_coordinator { 10 } else { 1 }, true),
+        ("partition" | "one-way-cut", _) if scenario.lasting_faults => (40, true),
         ("partition" | "corrupt-files" | "clock-jump", _) => (6, true),
         _ if FAILOVERS.contains(&name) => (4, true),
         _ => (2, true),

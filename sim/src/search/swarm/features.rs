@@ -15,6 +15,8 @@ type Feature = fn(&KeyedRng, &mut Scenario);
 const FEATURES: &[(&str, u64, Feature)] = &[
     ("long", 2, long),
     ("batches", 15, |draws, it| it.workloads[0].properties.set("linger.ms", draws.between("linger", 0, 100, 500))),
+    ("lasting-faults", 20, lasting_faults),
+    ("unequal-links", 60, unequal_links),
     ("weak-producer", 30, weak_producer),
     ("consume", 30, |_, it| _ = add_client(it, Consume, ORDERS)),
     ("reread", 8, |_, it| _ = add_client(it, Reread, ORDERS)),
@@ -80,6 +82,20 @@ pub fn records_per_s(scenario: &Scenario) -> u64 {
 fn long(draws: &KeyedRng, scenario: &mut Scenario) {
     scenario.duration = TimeSpan::millis(millis(scenario.duration) * draws.log_between("factor", 0, 5, 30));
     scenario.workloads[0].rate_per_s = 1;
+}
+
+/// Leaves faults in place after the timeline, in a cluster that can spare a controller.
+fn lasting_faults(_: &KeyedRng, scenario: &mut Scenario) {
+    scenario.lasting_faults = true;
+    scenario.cluster.controllers = scenario.cluster.controllers.max(3);
+    scenario.cluster.combined &= scenario.cluster.brokers >= 3;
+}
+
+/// Makes most of the network's delay a constant of each link, so that the same node always responds first.
+fn unequal_links(_: &KeyedRng, scenario: &mut Scenario) {
+    let (least, most) = scenario.cluster.delay_us;
+    scenario.cluster.link_delay_max = TimeSpan::millis(most.div_ceil(1_000));
+    scenario.cluster.delay_us = (least / 2, least);
 }
 
 /// Adds a producer without idempotence. With a short delivery timeout, it also sees rejected records.
@@ -212,7 +228,7 @@ fn inherited_min_isr(draws: &KeyedRng, scenario: &mut Scenario) {
 
 /// Makes followers catch up in many fetches. Each has at least four times what is produced during its round trip.
 fn small_fetches(draws: &KeyedRng, scenario: &mut Scenario) {
-    let round_trip_us = 2 * scenario.cluster.delay_us.1 + 5_000;
+    let round_trip_us = 2 * (scenario.cluster.delay_us.1 + 1_000 * millis(scenario.cluster.link_delay_max)) + 5_000;
     let least = (4 * records_per_s(scenario) * RECORD_BYTES * round_trip_us / 1_000_000).max(512);
     scenario.cluster.properties.set("replica.fetch.max.bytes", draws.log_between("bytes", 0, least, 4 * least));
 }

@@ -138,12 +138,13 @@ impl StepDraw<'_> {
         // Half of the faults end before a timeout can, and the others around the timeouts.
         let least = if draws.chance("brief", 0, 45) { 20 } else { longest / 3 };
         let other = Self { draws: draws.fork("other", 0), ..*self };
+        let stays = self.scenario.lasting_faults && draws.chance("stays", 0, 40);
         let splits_clients = kind.name == "isolate" && draws.chance("splits-clients", 0, 70);
         let step = TimelineStep {
             fault: Some(kind.name.into()),
             node,
             other: (target_of(kind.name) == TargetKind::Link).then(|| other.peer()),
-            duration: Some(self.time("lasts", least, longest)),
+            duration: (!stays).then(|| self.time("lasts", least, longest)),
             until: (self.waits && draws.chance("until", 0, 30)).then(|| self.condition(&other.draws)),
             clients: if splits_clients { ClientSplit::Half } else { ClientSplit::All },
             ..self.start()
