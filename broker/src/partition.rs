@@ -95,8 +95,10 @@ struct Replica {
     pending_syncs: usize,
     /// Whether a flush triggered by an append is running.
     is_flushing: bool,
-    /// Notified when a flush completes or can no longer complete.
+    /// Notified when a flush, also that of a new leader epoch, completes or can no longer complete.
     flush_ended: Arc<Notify>,
+    /// Until when appends wait for the start of a new leader epoch with the same leader.
+    epoch_deadline: Option<time::Instant>,
     /// Whether the log is being truncated to its first gap.
     is_truncating: bool,
     /// The progress of quarantining the records that a pending truncation removes.
@@ -270,7 +272,7 @@ impl Partition {
                 UpdateResult::StillLeader
             }
             RoleTransition::Elected { leader_epoch, start } => {
-                if was_elected {
+                if mutated!("follower-removal-fails-produce", was_elected, false) {
                     replica.continue_leading(leader_epoch);
                 } else {
                     self.step_down(&mut replica);
@@ -520,6 +522,7 @@ impl Replica {
             pending_syncs: 0,
             is_flushing: false,
             flush_ended: Arc::default(),
+            epoch_deadline: None,
             is_truncating: false,
             agreed_epoch: None,
             assigned_through: None,
@@ -532,6 +535,7 @@ impl Replica {
     fn continue_leading(&mut self, leader_epoch: LeaderEpoch) {
         self.transactions.step_down();
         self.purgatory.continue_in(leader_epoch);
+        self.epoch_deadline = Some(time::now() + appending::EPOCH_WAIT_MAX);
         self.wake_all_fetches();
     }
 
@@ -582,6 +586,7 @@ impl PendingElection {
             high_watermark,
         });
         partition.apply_effects(&mut replica, effects);
+        replica.flush_ended.notify_waiters();
     }
 }
 

@@ -47,6 +47,7 @@ mod drain;
 mod inspect;
 mod login;
 mod member;
+mod minimal;
 mod operate;
 mod processing;
 mod produce;
@@ -327,6 +328,8 @@ struct ClientSpec {
     transactional: transactions::TransactionalClient,
     progress: member::SharedProgress,
     brokers: i32,
+    has_transactions: bool,
+    racks: Vec<String>,
     /// The addresses of the tenants, or `None` unless the cluster is secured.
     tenants: Option<Vec<IpAddr>>,
     pending: PendingOperations,
@@ -358,6 +361,8 @@ impl ClientSpec {
             transactional: transactions::TransactionalClient::new(scenario, index, client),
             progress,
             brokers: scenario.cluster.brokers,
+            has_transactions: scenario.has_transactions(),
+            racks: scenario.cluster.rack_names().into_iter().map(str::to_owned).collect(),
             tenants: scenario.cluster.secured.then(|| tenants.map(|(number, _)| client_address(number)).collect()),
             pending: PendingOperations::default(),
             instance: Arc::default(),
@@ -444,6 +449,7 @@ impl ClientSpec {
             WorkloadKind::Transact | WorkloadKind::Pipeline => Box::pin(transactions::run(cluster, self, number)).await,
             WorkloadKind::Commit => Box::pin(commit::run(cluster, self, number)).await,
             WorkloadKind::Inspect => Box::pin(inspect::run(cluster, self)).await,
+            WorkloadKind::Minimal => Box::pin(minimal::run(cluster, self, number)).await,
             WorkloadKind::Reread => reread::run(cluster, self, number).await,
             WorkloadKind::Raw => raw::run(cluster, workload, partitions, tenants.is_some(), stopping).await,
             WorkloadKind::Tenant => Box::pin(tenant::run(cluster, workload, partitions, number, stopping)).await,

@@ -137,6 +137,7 @@ impl SimCluster {
         {
             let ledger = &mut world.shared.borrow_mut().checker.ledger;
             ledger.configure(scenario);
+            ledger.node_properties = world.properties.iter().map(|(id, all)| (BrokerId(*id), all.clone())).collect();
             ledger.controller_properties = voters.iter().map(|id| world.properties[id].clone()).collect();
         }
         world.subscribe();

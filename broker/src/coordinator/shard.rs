@@ -399,6 +399,7 @@ impl<S: CoordinatorShard> Shard<S> {
         // On a real broker another thread can shrink the ISR between `require_writable` and this append. The simulator
         // has one thread, so it must inject the error that `error_code_for` returns then.
         if buggify!("failed-coordinator-append") {
+            runtime::observe::emit(|| crate::event::ReplicaEvent::ErrorInjected);
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         let (mut batch, mut first) = (BatchBuilder::new(Compression::None), 0);

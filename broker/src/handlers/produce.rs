@@ -239,7 +239,13 @@ async fn append_batch(services: &Services, batch: ValidBatch) -> Result<LogAppen
     let ValidBatch { replica, mut bytes, header, acks, .. } = batch;
     let isolated_from = services.partitions.has_several_directories().then(|| replica.clone());
     let append = async move {
-        let appended = replica.append_when_ready(|| replica.append_as_leader(&mut bytes, &[header], acks)).await;
+        let mut append = || replica.append_as_leader(&mut bytes, &[header], acks);
+        let mut appended = replica.append_when_ready(&mut append).await;
+        let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
+        let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch()).await;
+        if mutated!("new-epoch-rejects-produce", leads_now, false) {
+            appended = replica.append_when_ready(append).await;
+        }
         if matches!(appended, Err(AppendError::Rejected(AppendRejection::Stalled | AppendRejection::Frozen))) {
             replica.expect_retry_after_stall(&header);
         }

@@ -16,12 +16,17 @@ use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use protocol::record_batch::BatchHeader;
 use protocol::transaction::TransactionVersion;
 use runtime::sync::LockGuard;
-use runtime::{mutated, observe, sometimes};
+use runtime::{mutated, observe, sometimes, time};
 use std::sync::Arc;
+use std::time::Duration;
 use storage::producer_state::AppendSource;
 
 /// The source of batches outside transactions, whose rules do not depend on the transaction version.
 pub(super) const NOT_TRANSACTIONAL: AppendSource = AppendSource::Client(TransactionVersion::V0);
+
+/// For how long after a leader has got its next leader epoch appends wait for that epoch to become durable. Later
+/// requests on their connections wait too.
+pub(super) const EPOCH_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The producer's `acks` setting, which determines when the broker responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,6 +129,25 @@ impl Partition {
         let state = &self.replica.lock().state;
         matches!(state.role(), ReplicaRole::Follower | ReplicaRole::BecomingLeader(_))
             && state.leader_epoch() <= LeaderEpoch(0)
+    }
+
+    /// Waits while a leader makes its next leader epoch durable, and returns whether the replica then leads. In Kafka
+    /// an append waits for the lock of `Partition.makeLeader`.
+    pub async fn wait_for_next_epoch(&self) -> bool {
+        while let Some(ended) = self.unless_stalled(|| self.replica.lock().flush_ended.clone()) {
+            let ended = ended.notified();
+            let status = self.unless_stalled(|| {
+                let replica = self.replica.lock();
+                let lasts = |deadline: &time::Instant| replica.state.is_elected() && time::now() < *deadline;
+                (replica.state.is_leader(), replica.epoch_deadline.filter(lasts))
+            });
+            match status {
+                Some((true, _)) => return true,
+                Some((false, Some(deadline))) if time::timeout_at(deadline, ended).await.is_ok() => {}
+                _ => break,
+            }
+        }
+        false
     }
 
     /// Appends validated, non-transactional batches to the log and stamps them with the leader epoch

@@ -72,7 +72,7 @@ impl Partition {
         if matches!(replica.state.role(), ReplicaRole::Offline) {
             return None;
         }
-        if replica.log.is_flush_due(FAR_FUTURE) {
+        if runtime::mutated!("idle-log-is-never-flushed", replica.log.is_flush_due(FAR_FUTURE), false) {
             self.changes.schedule(Job::Flush);
         }
         replica.log.is_flush_due(wall_now()).then(|| replica.log.flush())

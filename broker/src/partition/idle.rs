@@ -137,7 +137,8 @@ impl Replica {
     fn is_idle(&self, condition: &IdleCondition) -> bool {
         match condition {
             IdleCondition::Leader { fetch, leader_epoch, log_start_offset } => {
-                self.state.log_start_offset() == *log_start_offset && self.state.is_idle_for(fetch, *leader_epoch)
+                mutated!("idle-partition-ignores-deletion", self.state.log_start_offset() == *log_start_offset, true)
+                    && self.state.is_idle_for(fetch, *leader_epoch)
             }
             IdleCondition::Follower(position) => {
                 self.fetch_pause().is_none()

@@ -262,6 +262,8 @@ pub enum ReplicaEvent {
         /// What the shard did.
         action: OffsetsAction,
     },
+    /// `buggify!` failed a write of a coordinator or of a transaction.
+    ErrorInjected,
     /// This broker stopped serving the replica.
     Stopped {
         /// The partition that this broker no longer leads or follows.
@@ -296,12 +298,14 @@ impl Event for ReplicaEvent {
             Self::CoordinatorLoaded { .. } => "coordinator-loaded",
             Self::GroupsWritten { .. } => "groups-written",
             Self::GroupOffsets { action, .. } => action.kind(),
+            Self::ErrorInjected => "error-injected",
             Self::Stopped { .. } => "stopped",
         }
     }
 
     fn digest(&self, into: &mut Digest) {
         match self {
+            Self::ErrorInjected => {}
             Self::Registered { broker_epoch } => into.i64(broker_epoch.0),
             Self::MetadataApplied { offset, record } => {
                 into.i64(offset.0);

@@ -16,6 +16,7 @@ mod exemption_scope;
 pub(crate) mod fixture;
 mod groups;
 mod liveness;
+mod operations;
 mod replication;
 mod security;
 mod storage;
@@ -125,8 +126,17 @@ impl fmt::Display for Violation {
 /// Returns every invariant. If one event violates several, the first in this order is reported.
 pub fn all() -> Vec<Invariant> {
     // A broken transaction also shows as a skipped record, so `transactions` precedes the less specific `clients`.
-    [replication::ALL, transactions::ALL, clients::ALL, groups::ALL, storage::ALL, security::ALL, liveness::ALL]
-        .concat()
+    [
+        replication::ALL,
+        transactions::ALL,
+        clients::ALL,
+        groups::ALL,
+        storage::ALL,
+        security::ALL,
+        liveness::ALL,
+        operations::ALL,
+    ]
+    .concat()
 }
 
 /// For each kind of event, the indexes of the invariants that check it. Most events concern only a few invariants.

@@ -63,7 +63,7 @@ pub use healthy_core::{BACKOFF, CoreStatus, LastingFaults};
 pub use locations::{LogLocations, RoutedEvent};
 pub use reads::GroupReads;
 pub use sent::{SentRecord, SentRecords};
-pub use sessions::{ClientSessions, GroupSessions, MemberSession, MessageCount, assignment_in};
+pub use sessions::{ClientSessions, GroupSessions, MemberSession, MessageCount, ReceivedEpoch, assignment_in};
 pub use transactions::{PartitionTransaction, PartitionTransactions, Visibility};
 
 /// The state of one replica, reconstructed from its events.
@@ -81,6 +81,8 @@ pub struct Replica {
     pub high_watermark: Offset,
     /// The leader epoch, while this replica is the leader.
     pub leading: Option<LeaderEpoch>,
+    /// When it last became the leader, in nanoseconds. A new leader epoch with the same leader does not count.
+    pub elected_at: u64,
     /// The leader's view of the committed ISR, while this replica is the leader.
     pub isr: SortedSet<BrokerId>,
     /// The maximal ISR in the replica's latest high watermark event.
@@ -156,6 +158,12 @@ pub struct Ledger {
     pub server_properties: SortedSet<String>,
     /// The server properties of each controller, which decide whether it elects leaders uncleanly.
     pub controller_properties: Vec<Properties>,
+    /// The server properties of each node.
+    pub node_properties: SortedMap<BrokerId, Properties>,
+    /// Whether the clients write so much that requests may queue behind their records.
+    pub has_heavy_load: bool,
+    /// When `buggify!` last injected an error, in nanoseconds.
+    pub injected_at: Option<u64>,
     /// How much longer than with short timeouts a client may have to wait for a failover, in nanoseconds.
     pub failover_allowance: u64,
     /// The hosts of the consumers that take time for each record.

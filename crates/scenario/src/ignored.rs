@@ -309,8 +309,10 @@ impl Workload {
         let is = |kinds: &[WorkloadKind]| kinds.contains(&self.kind);
         let is_input = has_service && self.describes_input();
         let is_used = match keys {
-            ["rate_per_s"] => is(&[Produce, Transact, Recreate, Tenant, Quotas, Commit, Inspect]),
-            ["waits"] => is(&[Produce]),
+            ["rate_per_s"] => {
+                is(&[Produce, Transact, Recreate, Tenant, Quotas, Commit, Inspect, WorkloadKind::Minimal])
+            }
+            ["waits" | "silence"] => is(&[Produce]),
             ["records"] => is(&[Produce, Transact]) || is_input,
             ["record_bytes"] => is(&[Produce, Transact]) && !is_input,
             ["processing_time"] => is(&[Group, Consume]),

@@ -70,6 +70,10 @@ pub struct Workload {
     /// Whether a producer waits for the result of each record before it sends the next.
     #[serde(default, skip_serializing_if = "is_default")]
     pub waits: bool,
+    /// For gregor's own use: for how long a producer falls silent, after each time that it has sent for half as long.
+    /// It sends without a pause once the timeline has ended.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub silence: TimeSpan,
     /// The number of records after which a producer stops. The default is no limit; for a service's input it is 24,
     /// or the number of samples.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -209,6 +213,7 @@ impl Workload {
             clients: 1,
             rate_per_s: RATE_PER_S,
             waits: false,
+            silence: TimeSpan::default(),
             records: None,
             record_bytes: None,
             processing_time: TimeSpan::default(),
@@ -321,6 +326,9 @@ pub enum WorkloadKind {
     /// For gregor's own use: lists and describes groups and transactions, and looks up offsets and leader epochs, as a
     /// monitoring tool does.
     Inspect,
+    /// For gregor's own use: reads, joins groups and ends transactions with no more care than the protocol requires. It
+    /// follows every redirect, may never revoke, retries without a backoff, and sends its old epochs.
+    Minimal,
     /// For gregor's own use: in a secured cluster, sends requests of many kinds as users whose permissions change.
     Tenant,
     /// For gregor's own use: in a secured cluster, creates and deletes the ACLs of tenants, and one of their users.
@@ -337,7 +345,7 @@ impl WorkloadKind {
             Self::Produce | Self::Consume | Self::Reread | Self::Group | Self::Raw => false,
             Self::Transact | Self::Pipeline | Self::Service => false,
             Self::Tenant | Self::Acls | Self::Quotas => true,
-            Self::Commit | Self::Inspect => true,
+            Self::Commit | Self::Inspect | Self::Minimal => true,
             Self::Recreate | Self::Reassign | Self::Reconfigure | Self::DeleteRecords | Self::Grow | Self::Throttle => {
                 true
             }

@@ -233,7 +233,7 @@ impl TransactionShard {
             TransactionState::Ongoing => metadata.timeout_ms,
             TransactionState::PrepareCommit | TransactionState::PrepareAbort => return None,
             TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
-                self.config.id_expiration_ms
+                instrumentation::mutated!("id-expires-with-timeout", self.config.id_expiration_ms, metadata.timeout_ms)
             }
         };
         Some(u64::try_from(period_ms).unwrap_or(0))

@@ -138,4 +138,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["leader_is_complete", "epochs_advance", "one_leader_per_epoch"],
         seeds_max: 1000,
     },
+    Mutant {
+        name: "cancellation-is-ignored",
+        source: "smoke",
+        about: "the controller acknowledges the cancellation of a reassignment, which goes on",
+        expected: &["operations_take_effect"],
+        seeds_max: 500,
+    },
 ];

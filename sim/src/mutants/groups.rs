@@ -121,4 +121,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["groups_meet_deadlines"],
         seeds_max: 300,
     },
+    Mutant {
+        name: "heartbeat-of-any-generation",
+        source: "smoke",
+        about: "a classic group accepts a heartbeat with an earlier generation",
+        expected: &["stale_requests_are_rejected"],
+        seeds_max: 500,
+    },
 ];

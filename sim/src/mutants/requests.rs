@@ -106,4 +106,32 @@ pub const ALL: &[Mutant] = &[
         expected: &["clients_follow_metadata"],
         seeds_max: 300,
     },
+    Mutant {
+        name: "follower-removal-fails-produce",
+        source: "DelayedProduce.tryComplete",
+        about: "a leader that gets a new leader epoch fails its delayed produces, and still commits their records",
+        expected: &["errors_are_justified"],
+        seeds_max: 500,
+    },
+    Mutant {
+        name: "new-epoch-rejects-produce",
+        source: "Partition.makeLeader",
+        about: "a leader that gets a new leader epoch rejects batches until that epoch is durable",
+        expected: &["errors_are_justified"],
+        seeds_max: 500,
+    },
+    Mutant {
+        name: "idle-partition-ignores-deletion",
+        source: "KIP-107",
+        about: "the followers of an idle partition do not learn of its new log start offset",
+        expected: &["operations_take_effect", "background_work_is_done"],
+        seeds_max: 500,
+    },
+    Mutant {
+        name: "redirect-outside-isr",
+        source: "KAFKA-14372",
+        about: "a leader sends a consumer to a follower outside the ISR",
+        expected: &["responses_match_cluster"],
+        seeds_max: 500,
+    },
 ];

@@ -204,4 +204,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["moves_complete_unnoticed"],
         seeds_max: 400,
     },
+    Mutant {
+        name: "idle-log-is-never-flushed",
+        source: "smoke",
+        about: "the periodic flush forgets a log that gets no more records before flush.ms has passed",
+        expected: &["background_work_is_done"],
+        seeds_max: 500,
+    },
 ];

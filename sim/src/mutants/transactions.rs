@@ -143,4 +143,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["errors_are_justified"],
         seeds_max: 300,
     },
+    Mutant {
+        name: "id-expires-with-timeout",
+        source: "smoke",
+        about: "an idle transactional id expires after its transaction timeout",
+        expected: &["changes_have_causes"],
+        seeds_max: 500,
+    },
 ];

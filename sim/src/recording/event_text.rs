@@ -140,6 +140,7 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::OutOfRange { partition, offset, .. } => {
             notable(partition, format!("rejects offset {offset} as out of range"))
         }
+        ReplicaEvent::ErrorInjected => text(None, false, "injects an error".into()),
         ReplicaEvent::FollowerServed { partition, from, to, .. } => {
             detail(partition, format!("serves offsets {from} to {} as a follower", to.plus(-1)))
         }
@@ -149,9 +150,7 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::Diverged { partition, truncated_to, .. } => {
             notable(partition, format!("detects log divergence and truncates to {truncated_to}"))
         }
-        ReplicaEvent::Quarantined { partition, from } => {
-            notable(partition, format!("quarantines its records from offset {from}"))
-        }
+        ReplicaEvent::Quarantined { partition, from } => notable(partition, quarantined(*from)),
         ReplicaEvent::Directory { partition, action } => notable(partition, action.kind().replace('-', " ")),
         ReplicaEvent::CorruptionFound { partition } => notable(partition, "detects log corruption".into()),
         ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, end, .. } => {
@@ -164,6 +163,10 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::CorruptBatch { partition } => notable(partition, "fetches a corrupt batch".into()),
         ReplicaEvent::Stopped { partition } => notable(partition, "stops".into()),
     }
+}
+
+fn quarantined(from: Offset) -> String {
+    format!("quarantines its records from offset {from}")
 }
 
 fn metadata_applied(offset: protocol::ids::MetadataOffset, record: &metadata::record::Record) -> String {

@@ -12,6 +12,7 @@ use client::{
 };
 use protocol::{
     api,
+    ids::BrokerId,
     messages::{
         FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, StrBytes,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
@@ -40,7 +41,7 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
             return;
         }
         let Some(connection) = &coordinator else {
-            (coordinator, commits_left) = (find_coordinator(&cluster, &group).await, 0);
+            (coordinator, commits_left) = (connect(&cluster, &group).await, 0);
             continue;
         };
         let has_succeeded = if commits_left == 0 {
@@ -54,14 +55,19 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
     }
 }
 
-async fn find_coordinator(cluster: &Cluster, group: &GroupId) -> Option<Connection> {
-    let request = FindCoordinatorRequest::default().with_key(group.0.clone());
+async fn connect(cluster: &Cluster, group: &GroupId) -> Option<Connection> {
+    cluster.connection(find_coordinator(cluster, &group.0, false).await?, ConnectionPurpose::Group, TIMEOUT).await.ok()
+}
+
+/// Returns the coordinator of a group or of a transactional id.
+pub(super) async fn find_coordinator(cluster: &Cluster, key: &StrBytes, is_transactional: bool) -> Option<BrokerId> {
+    let request = FindCoordinatorRequest::default().with_key(key.clone()).with_key_type(is_transactional.into());
     let any = cluster.any_connection(TIMEOUT).await.ok()?;
     let found = call(&any, FIND_COORDINATOR, &request).await.filter(|found| found.error_code == 0)?;
     if !cluster.view().brokers().contains_key(&found.node_id.into()) {
         cluster.refresh().await.ok()?;
     }
-    cluster.connection(found.node_id.into(), ConnectionPurpose::Group, TIMEOUT).await.ok()
+    Some(found.node_id.into())
 }
 
 /// Commits offset 0 of the topic's first partition. The metadata identifies the commit, which is never retried.

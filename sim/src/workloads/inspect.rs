@@ -49,7 +49,8 @@ pub(super) async fn call<R: Request>(connection: &Connection, version: i16, requ
     connection.submit(version, request, TIMEOUT).ok()?.wait().await.inspect_err(|_| connection.close()).ok()
 }
 
-async fn ask<R: Request>(connection: &Connection, request: &R) -> Option<R::Response> {
+/// Like [`call`], in the latest version.
+pub(super) async fn ask<R: Request>(connection: &Connection, request: &R) -> Option<R::Response> {
     call(connection, connection.version_of::<R>().ok()?, request).await
 }
 

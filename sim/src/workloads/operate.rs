@@ -49,7 +49,7 @@ pub(super) async fn run(cluster: Cluster, kind: WorkloadKind, topic: &TopicSpec,
             }
         };
         observe::emit(|| ClusterEvent::Operation { what: operation.to_string() });
-        // Timeouts and rejections are expected under faults. The invariants check the effects.
+        // `operations_take_effect` judges each response and each timeout.
         execute(&operation, &cluster).await.ok();
     }
     // Remove the throttle, so that it does not slow down replicas that are catching up.

@@ -20,7 +20,12 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, writer: u32) {
     let (is_acks_all, safe) = (options.acks == Acks::All, options.idempotent);
     let producer = Producer::new(cluster.clone(), options);
     let pause = Duration::from_nanos(1_000_000_000 / u64::from(workload.rate_per_s.max(1)));
+    let (silence, mut sends_since) = (workload.silence.0, time::now());
     for operation in 0..workload.records.unwrap_or(u64::MAX) {
+        if !silence.is_zero() && time::now() >= sends_since + silence / 2 {
+            time::timeout(silence, spec.signals.healed.requested()).await.ok();
+            sends_since = time::now();
+        }
         if stopping.is_requested() {
             break;
         }

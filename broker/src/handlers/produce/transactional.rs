@@ -78,6 +78,7 @@ impl TransactionalAppends {
         // A broker that does not know yet that it is the leader remembers nothing of the batches that it rejects, so
         // the producer's pipelined batches overtake their retries.
         if buggify!("not-leader-at-transaction-start") {
+            runtime::observe::emit(|| crate::event::ReplicaEvent::ErrorInjected);
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
             let not_leader = || Err(Rejection::Code(ErrorCode::NotLeaderOrFollower));
             return batches.iter().map(|batch| (batch.position, not_leader())).collect();

@@ -31,6 +31,11 @@ impl PartitionState {
     /// leader in the consumer's leader epoch (`ReplicaManager.findPreferredReadReplica`).
     pub fn preferred_read_replica(&self, position: &FetchPosition, candidates: &[BrokerId]) -> Option<BrokerId> {
         self.check_epoch(position.current_leader_epoch, true).ok()?;
-        self.follower_progress()?.most_caught_up(candidates, position.fetch_offset)
+        let in_sync = self.follower_progress()?.most_caught_up(candidates, position.fetch_offset);
+        runtime::mutated!(
+            "redirect-outside-isr",
+            in_sync,
+            in_sync.or(candidates.iter().copied().find(|id| self.replicas.contains(id) && !self.isr().contains(id)))
+        )
     }
 }

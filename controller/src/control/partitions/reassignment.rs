@@ -108,6 +108,7 @@ fn reassign_one(
         return Err((ErrorCode::InvalidReplicaAssignment, why));
     }
     let tp = TopicPartition { topic_id: topic.id, partition: index };
+    let state = runtime::mutated!("cancellation-is-ignored", state, if is_cancelled { &outcome } else { state });
     push_change(draft, tp, state, &outcome);
     Ok(())
 }

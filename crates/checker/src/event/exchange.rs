@@ -7,7 +7,8 @@ use protocol::{
     error_code::ErrorCode,
     frame::{LENGTH_BYTES, parse_request_head},
     guard::MessageLimits,
-    ids::{BrokerId, PartitionIndex, TopicId},
+    ids::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, TopicId},
+    transaction::ProducerIdAndEpoch,
     tree::{Format, Struct},
 };
 use std::{cell::OnceCell, fmt, net::SocketAddrV4};
@@ -118,6 +119,13 @@ impl Exchange {
         self.requested().iter().find_map(|entry| entry.fields.find_number(&names)).map(|number| number as i32)
     }
 
+    /// Returns the producer id and epoch in a request to a coordinator, if it has them.
+    pub fn producer(&self) -> Option<ProducerIdAndEpoch> {
+        let id = self.request().find_number(&["producer_id", "v3_and_below_producer_id"])?;
+        let epoch = self.request().find_number(&["producer_epoch", "v3_and_below_producer_epoch"])?;
+        Some(ProducerIdAndEpoch { id: ProducerId(id), epoch: ProducerEpoch(epoch as i16) })
+    }
+
     /// Returns the first member id in the request, if it has one.
     pub fn member(&self) -> Option<&str> {
         self.requested().iter().find_map(|entry| entry.fields.find_text(&["member_id"]))
@@ -132,7 +140,7 @@ impl fmt::Display for Exchange {
 
 impl<'a> Entry<'a> {
     fn enter(self, fields: &'a Struct) -> Self {
-        let partition = fields.find_number(&["partition_index", "partition", "index"]);
+        let partition = fields.find_number(&["partition_index", "partition", "partition_id", "index"]);
         let transactional_id = fields.find_text(&["transactional_id", "v3_and_below_transactional_id"]);
         Self {
             fields,

@@ -14,6 +14,7 @@ mod real_time_order;
 mod rejected_records_are_never_read;
 mod responses_match_cluster;
 mod send_order;
+mod stale_requests_are_rejected;
 
 pub(super) const ALL: &[Invariant] = &[
     acked_records_are_durable::INVARIANT,
@@ -28,4 +29,5 @@ pub(super) const ALL: &[Invariant] = &[
     errors_are_justified::INVARIANT,
     responses_match_cluster::INVARIANT,
     clients_follow_metadata::INVARIANT,
+    stale_requests_are_rejected::INVARIANT,
 ];

@@ -39,7 +39,7 @@ impl Schedule {
 }
 
 /// Describes a wait that began at `since` and has outlasted `timeout` and the run's slack. Both are in nanoseconds.
-fn overdue(ledger: &Ledger, since: u64, timeout: u64) -> Option<String> {
+pub(super) fn overdue(ledger: &Ledger, since: u64, timeout: u64) -> Option<String> {
     let (limit, seconds) = (timeout + ledger.slack(), |nanos| nanos as f64 / SECOND as f64);
     (ledger.now > since + limit).then(|| {
         format!(

@@ -25,6 +25,11 @@ pub struct ClockError {
 }
 
 impl Ledger {
+    /// Returns whether all clocks have always had the true time.
+    pub fn has_exact_clocks(&self) -> bool {
+        self.clocks.values().flatten().all(|setting| (setting.offset_ms, setting.rate_ppm) == (0, 0))
+    }
+
     /// Returns the largest errors of a node's clock since a time, in nanoseconds.
     pub fn clock_error(&self, node: BrokerId, since: u64) -> ClockError {
         let settings = self.clocks.get(&node).map_or(&[][..], Vec::as_slice);

@@ -54,14 +54,14 @@ pub enum Exemption {
     ExpiredProducer,
     /// A producer's later batches were lost, and its earlier ones are below the leader's log start offset.
     ForgottenProducer,
-    /// A move between log directories is throttled, or waits for the repair of its log.
+    /// A move between log directories waits for the repair of its log.
     SlowMove,
     /// A replica lost a tombstone or a marker in a power loss or a restore, and its leader has removed it since.
     LostTombstone,
     /// A static member missed a rebalance, and stayed in its group (KIP-345).
     MissedRebalance,
-    /// `buggify!` may have injected the error that a client received.
-    InjectedError,
+    /// `buggify!` may have delayed the followers until a write timed out.
+    InjectedDelay,
 }
 
 impl Exemption {

@@ -136,8 +136,7 @@ fn value_at<T: Copy>(history: Option<&Vec<(u64, T)>>, at: u64) -> Option<T> {
 impl Health {
     pub(super) fn configure(&mut self, scenario: &Scenario) {
         self.cluster = scenario.cluster.clone();
-        let delays = DELAYS_MAX
-            * (self.cluster.delay_us.1 * 1_000 + self.cluster.rack_delay.nanos() + self.cluster.link_delay_max.nanos());
+        let delays = DELAYS_MAX * self.delay_max();
         self.waits = delays + WAITS.iter().map(|name| self.timeout(name)).sum::<u64>();
         self.slight_delay_max = TIMEOUTS.iter().map(|name| self.timeout(name) / DELAYS_MAX).min().unwrap_or(0);
         self.replica_lag_max = self.timeout("replica.lag.time.max.ms");
@@ -147,6 +146,12 @@ impl Health {
             of_nodes.flat_map(|all| BATCH_LIMITS.map(|name| all.get(name)?.trim().parse::<u64>().ok())).flatten();
         self.batch_limit_min = limits.fold(self.cluster.longest("message.max.bytes"), u64::min);
         self.injects_until = if scenario.stress { NEVER } else { 0 };
+    }
+
+    /// Returns the longest one-way delay of a link that is not impaired.
+    pub fn delay_max(&self) -> u64 {
+        let ClusterSpec { delay_us, rack_delay, link_delay_max, .. } = &self.cluster;
+        delay_us.1 * 1_000 + rack_delay.nanos() + link_delay_max.nanos() + self.added_delay
     }
 
     /// Returns the highest value that a server property in milliseconds has on any node. This is slow: keep the result.
@@ -356,6 +361,12 @@ impl Ledger {
     /// Returns the kept images from the latest back to the one with this next offset.
     pub fn images_back_to(&self, next: MetadataOffset) -> impl Iterator<Item = &Image> {
         self.images.range(next..).rev().map(|(_, image)| image)
+    }
+
+    /// Returns whether any broker has a replication throttle.
+    pub fn is_throttled(&self) -> bool {
+        let mut configs = self.image.configs.iter().flat_map(|(_, configs)| configs.keys());
+        configs.any(|name| name.ends_with("replication.throttled.rate"))
     }
 
     /// Returns whether a partition stores the state of a coordinator.

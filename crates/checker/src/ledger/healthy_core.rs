@@ -157,12 +157,11 @@ impl Faulted<'_> {
         let is_misled =
             views().any(|view| view.partition(tp).is_none() || leader.is_some_and(|id| !view.is_active(id)));
         let is_current = views().all(|view| view.partition(tp).is_some_and(|it| it.leader == state.leader));
-        let mut configs = ledger.image.configs.iter().flat_map(|(_, configs)| configs.keys());
         if self.is_impaired(client) || is_misled || self.peers(leader).any(|id| id == client) {
             CoreStatus::Missing
         } else if is_current && self.has_core(tp, state, false) {
             CoreStatus::Ready
-        } else if self.has_core(tp, state, !configs.any(|name| name.ends_with("replication.throttled.rate"))) {
+        } else if self.has_core(tp, state, !ledger.is_throttled()) {
             CoreStatus::CatchingUp
         } else {
             CoreStatus::Missing
@@ -245,9 +244,12 @@ impl Ledger {
         }
         let kept = || faulted.obstacles.iter().filter(|it| it.id.is_some());
         let since = kept().filter(|it| !it.nodes.is_empty() || !it.links.is_empty()).map(|it| it.began_at).max();
-        let is_healthy = |id: &BrokerId| !faulted.is_impaired(*id) && faulted.peers(faulted.controller()).all(|it| it != *id);
+        let is_healthy =
+            |id: &BrokerId| !faulted.is_impaired(*id) && faulted.peers(faulted.controller()).all(|it| it != *id);
         let healthy_brokers = self.image.brokers().map(|(id, _)| id).filter(is_healthy).collect();
-        since.map(|since| LastingFaults { ids: kept().filter_map(|it| it.id).collect(), since, healthy_brokers }).unwrap_or_default()
+        since
+            .map(|since| LastingFaults { ids: kept().filter_map(|it| it.id).collect(), since, healthy_brokers })
+            .unwrap_or_default()
     }
 }
 

@@ -67,13 +67,9 @@ impl Ledger {
                 self.nodes.entry(broker).or_default().applied = *next;
             }
             ReplicaEvent::BecameLeader { partition, leader_epoch, isr, high_watermark, .. } => {
-                let replica = self.replica_mut(broker, *partition);
-                if replica.leading.replace(*leader_epoch) != Some(*leader_epoch) {
-                    replica.follower_epochs.clear();
-                }
-                replica.isr.clone_from(isr);
-                replica.maximal_isr.clone_from(isr);
-                replica.high_watermark = *high_watermark;
+                let now = self.now;
+                self.replica_mut(broker, *partition).lead(*leader_epoch, now);
+                self.replica_mut(broker, *partition).advance(*high_watermark, isr, isr);
                 self.became_leader((broker, *leader_epoch), *partition, *high_watermark);
             }
             ReplicaEvent::BecameFollower { partition, high_watermark, .. } => {
@@ -112,6 +108,7 @@ impl Ledger {
             }
             ReplicaEvent::Directory { partition, action } => self.directory_action(broker, *partition, action),
             ReplicaEvent::Stopped { partition } => self.replica_mut(broker, *partition).leading = None,
+            ReplicaEvent::ErrorInjected => self.injected_at = Some(self.now),
             ReplicaEvent::OutOfRange { .. }
             | ReplicaEvent::FollowerServed { .. }
             | ReplicaEvent::ReadCommitted { .. }
@@ -137,6 +134,15 @@ impl Ledger {
 }
 
 impl Replica {
+    fn lead(&mut self, leader_epoch: LeaderEpoch, now: u64) {
+        if self.leading.is_none() {
+            self.elected_at = now;
+        }
+        if self.leading.replace(leader_epoch) != Some(leader_epoch) {
+            self.follower_epochs.clear();
+        }
+    }
+
     fn advance(&mut self, high_watermark: Offset, isr: &SortedSet<BrokerId>, maximal_isr: &SortedSet<BrokerId>) {
         self.high_watermark = high_watermark;
         // The high watermark changes far more often than these sets.

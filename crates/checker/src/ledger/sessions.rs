@@ -66,6 +66,18 @@ pub struct MemberSession {
     /// Whether it has ever given up on a heartbeat, which the coordinator may handle at any later time.
     pub has_abandoned_heartbeat: bool,
     has_pending_heartbeat: bool,
+    /// Each new generation or member epoch that it has received since it last joined with member epoch 0.
+    epochs: Vec<ReceivedEpoch>,
+}
+
+/// A generation or a member epoch in a response.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceivedEpoch {
+    /// The number, or `i32::MAX` if the response confirms that the member has left.
+    pub epoch: i32,
+    /// When the member sent the request.
+    pub sent_at: u64,
+    received_at: u64,
 }
 
 /// The members of a group, and their timeouts.
@@ -97,6 +109,14 @@ pub struct ClientSessions {
 }
 
 impl ClientSessions {
+    /// Returns the responses that had outdated the generation or member epoch of a request before it was sent, if any.
+    pub fn outdated_by(&self, exchange: &Exchange) -> Option<Vec<ReceivedEpoch>> {
+        let sent = exchange.generation().filter(|sent| *sent > 0)?;
+        let member = self.member(exchange.subject().group?, exchange.member()?)?;
+        let later = member.epochs.iter().filter(|it| it.received_at <= exchange.sent_at && it.epoch > sent);
+        Some(later.copied().collect::<Vec<_>>()).filter(|later| !later.is_empty())
+    }
+
     /// Returns a member, if it has sent a request.
     pub fn member(&self, group: &str, member: &str) -> Option<&MemberSession> {
         self.groups.get(group)?.members.get(member)
@@ -118,6 +138,22 @@ impl GroupSessions {
 }
 
 impl MemberSession {
+    fn track_epoch(&mut self, exchange: &Exchange, now: u64) {
+        if exchange.generation() == Some(0) {
+            self.epochs.clear();
+        }
+        let epoch = match exchange.response().map(|response| response.find_number(&["generation_id", "member_epoch"])) {
+            Some(Some(epoch @ 1..)) => epoch as i32,
+            Some(Some(_)) if exchange.generation().is_some_and(|sent| sent < 0) => i32::MAX,
+            Some(None) if exchange.is(&[api::LEAVE_GROUP]) => i32::MAX,
+            _ => return,
+        };
+        let is_new = self.epochs.last().is_none_or(|last| last.epoch != epoch);
+        if is_new && exchange.answers().iter().all(|entry| entry.error().is_none()) {
+            self.epochs.push(ReceivedEpoch { epoch, sent_at: exchange.sent_at, received_at: now });
+        }
+    }
+
     fn observe(&mut self, exchange: &Exchange, now: u64) {
         let is_heartbeat = exchange.is(&[api::HEARTBEAT, api::CONSUMER_GROUP_HEARTBEAT]);
         let is_delayed = exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]);
@@ -193,6 +229,7 @@ impl Ledger {
             let session = group.members.entry(member.to_owned()).or_insert_with(new);
             session.client = Some(client);
             session.observe(exchange, self.now);
+            session.track_epoch(exchange, self.now);
         }
     }
 

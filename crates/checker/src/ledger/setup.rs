@@ -3,6 +3,7 @@
 use super::Ledger;
 use crate::event::FIRST_CLIENT;
 use client::OffsetResetStrategy;
+use metadata::config::Properties;
 use protocol::{
     coordinator::partition_for,
     ids::{BrokerId, TopicPartition},
@@ -15,6 +16,7 @@ impl Ledger {
     pub fn configure(&mut self, scenario: &Scenario) {
         self.health.configure(scenario);
         self.untagged_topics = Some(scenario.untagged_topics());
+        self.has_heavy_load = scenario.workloads.iter().any(|load| load.is_heavy());
         self.server_properties = scenario.cluster.property_names();
         self.access.allows_unprotected = scenario.cluster.allows_unprotected();
         self.failover_allowance = scenario.failover_allowance().as_nanos() as u64;
@@ -45,6 +47,18 @@ impl Ledger {
                 self.allow_skipping(workload.group());
             }
         }
+    }
+
+    /// Returns the lowest and the highest value of a numeric server property among the nodes.
+    pub fn property_range(&self, name: &str) -> (u64, u64) {
+        let values = || self.node_properties.values().map(|properties| properties.unsigned(name));
+        let default = || Properties::new().unsigned(name);
+        (values().min().unwrap_or_else(default), values().max().unwrap_or_else(default))
+    }
+
+    /// Returns whether a program under test takes part. The ledger knows neither its requests nor its timestamps.
+    pub fn has_service(&self) -> bool {
+        self.untagged_topics.is_none()
     }
 
     /// Returns the partition of `__consumer_offsets` that stores a group, if that topic exists.

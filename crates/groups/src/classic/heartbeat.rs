@@ -21,6 +21,7 @@ impl ClassicGroup {
         now: MonotonicMillis,
     ) -> Result<(), ErrorCode> {
         self.members.check(member, instance)?;
+        let generation = instrumentation::mutated!("heartbeat-of-any-generation", generation, self.generation);
         if generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }

@@ -45,6 +45,7 @@ impl ResponsesMatchCluster {
             }
             api::FIND_COORDINATOR => (lookups::check_coordinator(ledger, exchange, entry), metadata),
             api::FETCH | api::LIST_OFFSETS | api::OFFSET_FOR_LEADER_EPOCH | api::PRODUCE => {
+                unless_lost(lookups::check_replica(ledger, exchange, entry), metadata)?;
                 (logs::check(ledger, exchange, entry), entry.partition_in(&ledger.image).map(AnswerSource::Log))
             }
             api::OFFSET_COMMIT | api::OFFSET_FETCH => {

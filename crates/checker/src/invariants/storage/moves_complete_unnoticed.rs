@@ -1,13 +1,14 @@
 //! Pure. A move between log directories (KIP-113) completes, whatever the load and whatever retention deletes
 //! meanwhile, and producers get no error from it.
 //!
-//! A failing disk or a corrupt log may end a move. A throttled move has no deadline, because records may arrive faster
-//! than its throttle allows. A Produce request may fail only if the last step of the move has stalled.
+//! A failing disk or a corrupt log may end a move. The deadline of a throttled move starts again whenever its broker
+//! copies a batch, because records may arrive faster than the throttle allows. A Produce request may fail only if the
+//! last step of the move has stalled.
 
 use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use crate::ledger::Exemption;
+use crate::ledger::{Exemption, SECOND};
 use broker_event::{DirectoryAction, ReplicaEvent};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -19,6 +20,9 @@ const MOVE_MAX_NS: u64 = 15_000_000_000;
 const STALL_MIN_NS: u64 = 5_000_000_000;
 /// The property that throttles moves.
 const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+/// The number and the length of the windows in which copied bytes count against the throttle.
+const THROTTLE_WINDOWS: [&str; 2] =
+    ["alter.log.dirs.replication.quota.window.num", "alter.log.dirs.replication.quota.window.size.seconds"];
 
 /// Detects moves that are given up, do not end, or fail Produce requests.
 pub const INVARIANT: Invariant = Invariant {
@@ -33,6 +37,8 @@ struct MovesCompleteUnnoticed {
     faults: ActiveFaults,
     /// The start time of each move that must complete, in nanoseconds.
     moves: SortedMap<(BrokerId, TopicPartition), u64>,
+    /// Until when the bytes that each broker has copied count against its throttle, in nanoseconds.
+    throttled_until: SortedMap<BrokerId, u64>,
     /// The time at which each log was last frozen, in nanoseconds.
     frozen_at: SortedMap<(BrokerId, TopicPartition), u64>,
 }
@@ -68,11 +74,13 @@ impl MovesCompleteUnnoticed {
 
     fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
         let deadline = MOVE_MAX_NS + ledger.failover_allowance;
-        let is_late = |(_, since): &(_, &u64)| self.faults.fault_free_for(**since, ledger.now) > deadline;
+        let is_late = |((broker, _), since): &(&(BrokerId, _), &u64)| {
+            let since = self.throttled_until.get(broker).map_or(**since, |until| (*until).clamp(**since, ledger.now));
+            self.faults.fault_free_for(since, ledger.now) > deadline
+        };
         let Some((&(broker, tp), _)) = self.moves.iter().find(is_late) else { return Ok(()) };
         self.moves.remove(&(broker, tp));
-        let is_slowed = ledger.is_corrupt(broker, tp) || ledger.server_properties.contains(THROTTLE);
-        if is_slowed && ledger.exempt(Exemption::SlowMove) {
+        if ledger.is_corrupt(broker, tp) && ledger.exempt(Exemption::SlowMove) {
             return Ok(());
         }
         Err(format!(
@@ -89,6 +97,12 @@ impl Check for MovesCompleteUnnoticed {
                 self.check_action(ledger, (observed.broker, *partition), action)?;
             }
             AnyEvent::Log(LogEvent::Deleted { partition }) => drop(self.moves.remove(&(observed.broker, *partition))),
+            AnyEvent::Simulator(ClusterEvent::FutureLog { broker, event: LogEvent::Appended { .. } })
+                if ledger.server_properties.contains(THROTTLE) =>
+            {
+                let [count, seconds] = THROTTLE_WINDOWS.map(|name| ledger.property_range(name).1);
+                self.throttled_until.insert(BrokerId(*broker), ledger.now + count * seconds * SECOND);
+            }
             AnyEvent::Simulator(event) => {
                 self.faults.observe(observed.at, event);
                 if let ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } = event {

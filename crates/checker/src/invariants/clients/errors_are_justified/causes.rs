@@ -10,7 +10,7 @@ use groups::record::CurrentAssignmentValue;
 use metadata::image::Image;
 use protocol::{
     api::{self, ApiKey},
-    ids::{BrokerId, MetadataOffset, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition},
+    ids::{BrokerId, MetadataOffset, Offset, Sequence, TopicPartition},
     transaction::ProducerIdAndEpoch,
 };
 use transactions::metadata::TransactionState;
@@ -53,9 +53,7 @@ impl<'a> ErrorResponse<'a> {
         let Self { ledger, exchange, from, .. } = *self;
         match cause {
             Cause::AnswerOf(apis) => exchange.is(apis),
-            Cause::NotLeading => {
-                self.served().is_some_and(|tp| tp.is_none_or(|tp| ledger.leading_since(exchange.broker, tp) >= from))
-            }
+            Cause::NotLeading => self.served().is_some_and(|tp| tp.is_none_or(|tp| self.leading_since(tp) >= from)),
             Cause::FormerLeader => self.served().flatten().is_some_and(|tp| {
                 let leads = |image: &Image| image.partition(tp).is_some_and(|it| it.leader == Some(exchange.broker));
                 self.oldest_image().is_some_and(leads) && !leads(&ledger.image)
@@ -103,8 +101,11 @@ impl<'a> ErrorResponse<'a> {
                 ledger.transactions.written_at() >= from || ledger.transactions.all().any(|(_, it)| is_in_progress(it))
             }
             Cause::Quota => ledger.health.has_had_quotas,
-            Cause::Injected
-            | Cause::InjectedRebalance
+            Cause::Injected => {
+                self.entry.group.or(self.entry.transactional_id).is_some() && ledger.injected_at >= Some(from)
+            }
+            Cause::OldIdentity => ledger.sessions.outdated_by(exchange).is_some(),
+            Cause::InjectedDelay
             | Cause::RestoredMetadata
             | Cause::LostBatch
             | Cause::LostMember
@@ -117,10 +118,10 @@ impl<'a> ErrorResponse<'a> {
     pub(super) fn exemption(&self, cause: Cause) -> Option<Exemption> {
         let Self { ledger, exchange, entry, .. } = *self;
         let loss = |source| ledger.loss_behind(exchange, source);
-        let injected = |from| (ledger.health.injects_until >= from).then_some(Exemption::InjectedError);
         match cause {
-            Cause::Injected => injected(self.from).filter(|_| !exchange.is(&LISTINGS) && self.may_be_injected()),
-            Cause::InjectedRebalance => injected(self.stable_since()?.1).filter(|_| self.has_stale_epoch().is_none()),
+            Cause::InjectedDelay => {
+                (ledger.health.injects_until >= self.from && self.has_timed_out()).then_some(Exemption::InjectedDelay)
+            }
             Cause::RestoredMetadata => loss(AnswerSource::Metadata),
             Cause::LostBatch => {
                 loss(AnswerSource::Producer(entry.partition_in(&ledger.image)?, batch(exchange, &entry)?.1))
@@ -206,11 +207,29 @@ impl<'a> ErrorResponse<'a> {
         self.exchange.is(&LEADER_APIS) && state.zip(sent).is_none_or(|(it, sent)| i64::from(it.leader_epoch.0) != sent)
     }
 
-    /// Only coordinators, transactional writes, fetch sessions and replication have `buggify!` sites that cause errors.
-    fn may_be_injected(&self) -> bool {
-        let is_replicated = self.entry.error() == protocol::error_code::ErrorCode::RequestTimedOut;
-        let is_session = self.exchange.is(&[api::FETCH]) && self.entry.partition.is_none();
-        self.entry.group.is_some() || self.entry.transactional_id.is_some() || is_session || is_replicated
+    /// Returns whether a write has waited for its replicas for as long as it may.
+    fn has_timed_out(&self) -> bool {
+        let own =
+            self.exchange.is(&[api::PRODUCE]).then(|| self.exchange.request().number("timeout_ms").unsigned_abs());
+        let of_coordinator = self
+            .entry
+            .group
+            .or(self.entry.transactional_id)
+            .map(|_| self.ledger.property_range("offsets.commit.timeout.ms").0);
+        own.into_iter().chain(of_coordinator).any(|ms| self.ledger.now >= self.exchange.sent_at + ms * 1_000_000)
+    }
+
+    /// Like [`Ledger::leading_since`]. A batch outside a transaction does not depend on the leader epoch, and after an
+    /// error a producer without idempotence would write it twice or out of order.
+    fn leading_since(&self, tp: TopicPartition) -> u64 {
+        let (ledger, broker) = (self.ledger, self.exchange.broker);
+        let is_plain = self.exchange.is(&[api::PRODUCE]) && self.entry.transactional_id.is_none();
+        let is_leader = ledger.image.partition(tp).is_some_and(|state| state.leader == Some(broker));
+        let is_intact = !ledger.is_corrupt(broker, tp) && !ledger.has_permanent_loss(tp);
+        match ledger.replica(broker, tp).filter(|it| it.leading.is_some() && is_plain && is_leader && is_intact) {
+            Some(replica) => replica.elected_at.max(ledger.health.undisturbed_since(&[broker])),
+            None => ledger.leading_since(broker, tp),
+        }
     }
 
     /// Returns the member's group, and the time before which no event can have started the rebalance that it sees.
@@ -226,6 +245,7 @@ impl<'a> ErrorResponse<'a> {
         let (ledger, Some((group, from))) = (self.ledger, self.stable_since()) else { return false };
         let is_silent = |spoke_at: u64| spoke_at >= from && spoke_at + group.timeout_min.unwrap_or(0) <= ledger.now;
         group.changed_at.max(ledger.health.all_undisturbed_since()).max(ledger.health.metadata_changed_at) >= from
+            || ledger.injected_at >= Some(from)
             || group.members.values().any(|member| is_silent(member.spoke_at))
     }
 
@@ -291,11 +311,9 @@ impl<'a> ErrorResponse<'a> {
     /// Returns whether the coordinator, or for an idempotent producer the partition, has moved on from the producer.
     fn is_fenced(&self) -> bool {
         let Self { ledger, exchange, entry, .. } = self;
-        let number = |names: [&str; 2]| exchange.request().find_number(&names);
-        let id = number(["producer_id", "v3_and_below_producer_id"]).map(ProducerId);
-        let epoch = number(["producer_epoch", "v3_and_below_producer_epoch"]).map(|it| ProducerEpoch(it as i16));
-        let named = id.zip(epoch).map(|(id, epoch)| ProducerIdAndEpoch { id, epoch });
-        let Some(producer) = batch(exchange, entry).map(|(_, producer)| producer).or(named) else { return false };
+        let Some(producer) = batch(exchange, entry).map(|(_, producer)| producer).or(exchange.producer()) else {
+            return false;
+        };
         if let Some(id) = entry.transactional_id {
             let is_changing =
                 ledger.transactions.last_written(id).is_none_or(|(at, _)| at + AFTERMATH_MAX >= self.from)

@@ -59,10 +59,12 @@ pub(super) enum Cause {
     OpenTransaction,
     /// A quota has been set.
     Quota,
-    /// `buggify!` may have injected the error.
+    /// `buggify!` has failed a write of a coordinator or of a transaction.
     Injected,
-    /// An error that `buggify!` injected may have made a member of a classic group rejoin.
-    InjectedRebalance,
+    /// `buggify!` may have delayed the followers until the write timed out.
+    InjectedDelay,
+    /// The request has a member id, a generation or a member epoch that its client knows to be outdated.
+    OldIdentity,
     /// A broker may still have metadata that a restore of the quorum has rolled back.
     RestoredMetadata,
     /// The partition may have lost a batch of the producer.
@@ -83,14 +85,20 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     (&[E::FencedLeaderEpoch, E::UnknownLeaderEpoch], &[OtherLeaderEpoch, NotLeading, RestoredMetadata]),
     (&[E::LeaderNotAvailable], &[NoLeader, NotLeading, RestoredMetadata]),
     (&[E::ReplicaNotAvailable, E::ListenerNotFound], &[NoLeader, NotLeading, AnswerOf(&[api::ALTER_REPLICA_LOG_DIRS])]),
-    (&[E::OffsetNotAvailable], &[NotLeading, NotCommitting, Injected]),
+    (&[E::OffsetNotAvailable], &[NotLeading, NotCommitting]),
     (
         &[E::UnknownTopicOrPartition, E::UnknownTopicId, E::InconsistentTopicId],
         &[NoSuchTopic, BrokerDisturbed, RestoredMetadata],
     ),
-    (&[E::NotEnoughReplicas], &[NotCommitting, FormerLeader, CoordinatorUnreachable, TransactionChanging, Injected]),
+    (
+        &[E::NotEnoughReplicas],
+        &[NotCommitting, FormerLeader, CoordinatorUnreachable, TransactionChanging, Injected, InjectedDelay],
+    ),
     (&[E::NotEnoughReplicasAfterAppend], &[NotCommitting, FormerLeader]),
-    (&[E::RequestTimedOut], &[NotCommitting, FormerLeader, CoordinatorUnreachable, ControllerUnreachable, Injected]),
+    (
+        &[E::RequestTimedOut],
+        &[NotCommitting, FormerLeader, CoordinatorUnreachable, ControllerUnreachable, InjectedDelay],
+    ),
     (&[E::NetworkException], &[CoordinatorUnreachable]),
     (
         &[E::KafkaStorageError],
@@ -118,19 +126,29 @@ const CAUSES: &[(&[E], &[Cause])] = &[
             CoordinatorUnreachable,
             TransactionChanging,
             Injected,
+            InjectedDelay,
         ],
     ),
     (
         &[E::CoordinatorNotAvailable],
-        &[NoLeader, NotCommitting, FormerLeader, CoordinatorUnreachable, Injected, RestoredMetadata, LostTransaction],
+        &[
+            NoLeader,
+            NotCommitting,
+            FormerLeader,
+            CoordinatorUnreachable,
+            Injected,
+            InjectedDelay,
+            RestoredMetadata,
+            LostTransaction,
+        ],
     ),
     // Groups.
     (&[E::MemberIdRequired], &[AnswerOf(&[api::JOIN_GROUP])]),
-    (&[E::RebalanceInProgress], &[Rebalance, InjectedRebalance]),
+    (&[E::RebalanceInProgress], &[Rebalance]),
     (&[E::UnknownMemberId], &[MemberRemoved, LostMember]),
     (
         &[E::IllegalGeneration, E::StaleMemberEpoch, E::FencedMemberEpoch],
-        &[OlderGeneration, NotLeading, LostMember, InjectedRebalance],
+        &[OlderGeneration, NotLeading, OldIdentity, LostMember],
     ),
     (&[E::FencedInstanceId, E::UnreleasedInstanceId], &[StaticMember]),
     (
@@ -162,7 +180,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         &[NewMetadata],
     ),
     (&[E::ThrottlingQuotaExceeded], &[Quota]),
-    // Admin operations, which may be repeated, or race with each other and with faults.
+    // Admin operations. `operations_take_effect` compares a refusal with the metadata.
     (&[E::NotController], &[ControllerUnreachable]),
     (&[E::TopicAlreadyExists], &[AnswerOf(&[api::CREATE_TOPICS])]),
     (&[E::InvalidPartitions], &[AnswerOf(&[api::CREATE_PARTITIONS])]),

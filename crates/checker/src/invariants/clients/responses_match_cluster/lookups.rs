@@ -7,7 +7,10 @@ use crate::{
     ledger::{Ledger, SECOND},
 };
 use metadata::image::Image;
-use protocol::ids::{BrokerId, MetadataOffset};
+use protocol::{
+    api,
+    ids::{BrokerId, MetadataOffset},
+};
 
 /// Returns whether one of the images from which the broker may have answered satisfies `matches`.
 fn in_some_image(ledger: &Ledger, exchange: &Exchange, matches: impl Fn(&Image) -> bool) -> bool {
@@ -64,4 +67,28 @@ pub(super) fn check_leader_hint(ledger: &Ledger, entry: &Entry<'_>) -> Result<()
     };
     let has_led = ledger.images_back_to(MetadataOffset(0)).any(led);
     require(has_led, || format!("leader {leader} in epoch {epoch}, which it never was"))
+}
+
+/// Checks that a broker which serves a partition has the leader epoch of the request (KIP-320) and is in the ISR, and
+/// that a preferred read replica is another member of the ISR, in the consumer's rack (KIP-392).
+pub(super) fn check_replica(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
+    if entry.partition.is_none() || !entry.fields.has("error_code") || exchange.is(&[api::PRODUCE]) {
+        return Ok(());
+    }
+    let sent = exchange.request_for(entry).map(|sent| sent.number("current_leader_epoch")).filter(|epoch| *epoch >= 0);
+    let preferred = entry.fields.find_number(&["preferred_read_replica"]).filter(|id| *id >= 0);
+    let replica = preferred.map_or(exchange.broker, |id| BrokerId(id as i32));
+    let serves = |image: &Image| {
+        let rack = || image.broker(replica)?.rack.as_deref();
+        let is_closer = || replica != exchange.broker && rack() == Some(exchange.request().text("rack_id"));
+        entry.partition_in(image).and_then(|tp| image.partition(tp)).is_some_and(|state| {
+            sent.is_none_or(|sent| sent == i64::from(state.leader_epoch.0))
+                && state.isr.contains(&replica)
+                && (preferred.is_none() || is_closer())
+        })
+    };
+    require(in_some_image(ledger, exchange, serves), || {
+        let epoch = sent.map(|epoch| format!(" in leader epoch {epoch}")).unwrap_or_default();
+        format!("that replica {replica} serves the client{epoch}, as in none of the broker's images")
+    })
 }

@@ -1,0 +1,112 @@
+//! Pure. A coordinator rejects an identity that it has replaced: the id of a member that has left, an earlier generation
+//! or member epoch, or an earlier producer epoch. A careful client never sends one, so the `minimal` workload does.
+//!
+//! A response can be lost, so a ConsumerGroupHeartbeat may have the previous member epoch, and the request that has
+//! bumped a producer epoch may be repeated. `responses_match_cluster` checks leader epochs, and `commits_are_fenced` the
+//! commits of a consumer group's members, which depend on their partitions.
+
+use crate::event::Exchange;
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::ledger::{AnswerSource, NEVER};
+use protocol::{api, ids::TopicPartition};
+use transactions::metadata::{TransactionMetadata, TransactionState};
+
+/// Detects requests that succeed with an outdated identity.
+pub const INVARIANT: Invariant = Invariant {
+    name: "stale_requests_are_rejected",
+    description: "147: a coordinator rejects a member id, generation, member epoch or producer epoch that it has \
+                  replaced",
+    ..Invariant::stateless(&[EventKind::Exchange], check)
+};
+
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
+    let find = match exchange.api.key {
+        api::HEARTBEAT | api::SYNC_GROUP | api::CONSUMER_GROUP_HEARTBEAT | api::OFFSET_COMMIT => stale_member,
+        api::INIT_PRODUCER_ID | api::ADD_PARTITIONS_TO_TXN | api::ADD_OFFSETS_TO_TXN | api::END_TXN => stale_producer,
+        _ => return Ok(()),
+    };
+    let is_accepted = exchange.response().is_some() && exchange.answers().iter().all(|entry| entry.error().is_none());
+    let stale = is_accepted.then(|| find(ledger, exchange)).flatten();
+    stale.map_or(Ok(()), |what| Err(format!("{exchange} succeeded with {what}")))
+}
+
+fn coordinating_since(ledger: &Ledger, exchange: &Exchange, tp: Option<TopicPartition>) -> u64 {
+    tp.map_or(NEVER, |tp| ledger.leading_since(exchange.broker, tp))
+}
+
+fn stale_member(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
+    let mut later = ledger.sessions.outdated_by(exchange)?;
+    let (group, id) = (exchange.subject().group?, exchange.member()?);
+    // A failover loses what a classic group has not logged, and a late join can bring a member back.
+    let since = coordinating_since(ledger, exchange, ledger.offsets_partition(group));
+    let member = ledger.sessions.member(group, id).filter(|member| member.unanswered_joins == 0)?;
+    later.retain(|received| received.sent_at > since);
+    let tolerated = match exchange.api.key {
+        api::CONSUMER_GROUP_HEARTBEAT => 1,
+        api::OFFSET_COMMIT if member.last_join.is_none() || ledger.groups.epochs(group).next().is_some() => usize::MAX,
+        _ => 0,
+    };
+    match (exchange.generation()?, later.last()?.epoch) {
+        (_, i32::MAX) => Some(format!("the member id {id}, which has left {group}")),
+        (sent, last) => (later.len() > tolerated).then(|| format!("epoch {sent} of {id}, which has received {last}")),
+    }
+}
+
+fn stale_producer(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
+    let (id, sent) = (exchange.subject().transactional_id?, exchange.producer().filter(|sent| sent.id.0 >= 0)?);
+    let explains = |stored: Option<&TransactionMetadata>| {
+        let Some(stored) = stored else { return false };
+        let result = stored.state.prepared().or(stored.state.completed());
+        match exchange.api.key {
+            api::INIT_PRODUCER_ID => stored.last_producer == Some(sent),
+            api::END_TXN => {
+                (stored.producer == sent || stored.last_producer == Some(sent))
+                    && result.is_some_and(|it| it.is_commit() == (exchange.request().number("committed") == 1))
+            }
+            _ => stored.producer == sent && stored.state == TransactionState::Ongoing,
+        }
+    };
+    let states = || ledger.transactions.states_since(id, exchange.sent_at);
+    let knows = |stored: &TransactionMetadata| [stored.current_producer(), stored.last_producer].contains(&Some(sent));
+    // The state that the request itself has written does not show that its identity was valid.
+    let mut before = states().take(states().count().max(2) - 1);
+    let was_valid = before.any(|stored| stored.map_or(exchange.is(&[api::INIT_PRODUCER_ID]), knows));
+    let is_wrong = coordinating_since(ledger, exchange, ledger.transaction_partition(id)) < exchange.sent_at
+        && !(was_valid && states().any(explains))
+        && !ledger.excuses_answer(exchange, AnswerSource::Transaction(id));
+    is_wrong.then(|| format!("producer {} in epoch {}, which no state of {id} permits", sent.id, sent.epoch))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, consumer_join, messages, producer};
+    use protocol::{messages::*, topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
+
+    #[test]
+    fn check_allows_previous_member_epoch_but_no_earlier_one() {
+        let heartbeat = |fixture: Fixture, sent, received| {
+            let request = ConsumerGroupHeartbeatRequest::default().with_group_id(GroupId("readers".into()));
+            let response = ConsumerGroupHeartbeatResponse::default().with_member_epoch(received);
+            fixture
+                .exchange(1, messages(1, &request.with_member_id("a".into()).with_member_epoch(sent), Some(response)))
+        };
+        let joined = || Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC).exchange(1, consumer_join(1));
+        let advanced = || heartbeat(heartbeat(joined(), 1, 2), 2, 3);
+        assert_eq!(heartbeat(advanced(), 2, 3).verdict, Ok(()));
+        assert!(heartbeat(advanced(), 1, 3).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_earlier_producer_epoch_joins_transaction() {
+        let verdict = |epoch| {
+            let request = AddOffsetsToTxnRequest::default().with_transactional_id(TransactionalId("payments".into()));
+            let request = request.with_producer_id(WireProducerId(1)).with_producer_epoch(epoch);
+            let fixture = Fixture::new(INVARIANT).coordinator(TRANSACTION_STATE_TOPIC);
+            let fixture = fixture.stored(TransactionState::Ongoing, producer(1, 1)).wait(1);
+            fixture.exchange(1, messages(3, &request, Some(AddOffsetsToTxnResponse::default()))).verdict
+        };
+        assert!(verdict(1).is_ok() && verdict(0).is_err());
+    }
+}

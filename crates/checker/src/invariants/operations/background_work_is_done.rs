@@ -1,0 +1,175 @@
+//! Pure. Work that no client waits for is done in time: flushes, retention, segment rolls, compaction, replication,
+//! the removal of replicas, reassignments, preferred leader elections, and the expiry of offsets and transactional ids.
+//!
+//! Once a second, the check lists the work that the ledger shows to be due, each with a position that its progress
+//! changes. Work is late if it stays on the list for longer than its configs allow while its parties are undisturbed.
+
+mod logs;
+
+use super::{nanos, target_replicas};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, liveness::overdue};
+use crate::ledger::{SECOND, is_in_progress};
+use collections::SortedMap;
+use groups::record::Record;
+use metadata::image::PartitionImage;
+use protocol::ids::{BrokerId, TopicPartition};
+
+/// Detects periodic jobs and timers that skip their work.
+pub const INVARIANT: Invariant = Invariant {
+    name: "background_work_is_done",
+    description: "151: background work that is due is done while its parties are undisturbed",
+    ..Invariant::stateful::<BackgroundWorkIsDone>(&[
+        EventKind::Log,
+        EventKind::Replica,
+        EventKind::Simulator,
+        EventKind::Exchange,
+    ])
+};
+
+/// A replica, what it has to do, and the offset, epoch or timestamp that changes when it does.
+type Work = ((BrokerId, TopicPartition), &'static str, i64);
+
+/// The work that is due, each with the time since which it has been possible and the time that it may take.
+type DueWork = Vec<(Work, u64, u64)>;
+
+#[derive(Default)]
+struct BackgroundWorkIsDone {
+    next_at: u64,
+    logs: logs::OpenLogs,
+    /// When each piece of work was first on the list.
+    listed_at: SortedMap<Work, u64>,
+}
+
+impl Check for BackgroundWorkIsDone {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        self.logs.observe(ledger, observed);
+        if ledger.now < self.next_at {
+            return Ok(());
+        }
+        self.next_at = ledger.now + SECOND;
+        let mut due = DueWork::new();
+        self.logs.list(ledger, &mut due);
+        for (tp, state) in ledger.image.partitions() {
+            list_elections(ledger, tp, state, &mut due);
+            list_replication(ledger, tp, state, &mut due);
+        }
+        if ledger.has_exact_clocks() && !ledger.has_service() {
+            list_expiries(ledger, &mut due);
+        }
+        let before = std::mem::take(&mut self.listed_at);
+        for (work @ ((broker, tp), what, _), since, timeout) in due {
+            let listed_at = before.get(&work).copied().unwrap_or(ledger.now);
+            self.listed_at.insert(work, listed_at);
+            if let Some(late) = overdue(ledger, since.max(listed_at), timeout) {
+                return Err(format!("{tp}: broker {broker} has not {what} {late}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn list_elections(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, due: &mut DueWork) {
+    let (preferred, epoch) = (state.replicas[0], i64::from(state.partition_epoch.0));
+    let mut add =
+        |what, timeout| due.push((((preferred, tp), what, epoch), ledger.deciding_since(&[], BrokerId(-1)), timeout));
+    if state.is_reassigning() && target_replicas(state).all(|id| state.isr.contains(&id)) {
+        add("had its reassignment completed", 0);
+    }
+    let balances = || ledger.node_properties.values().all(|it| it.boolean("auto.leader.rebalance.enable"));
+    if state.leader != Some(preferred) && state.isr.contains(&preferred) && balances() {
+        let (_, seconds) = ledger.property_range("leader.imbalance.check.interval.seconds");
+        add("been elected as the preferred leader", nanos(seconds.saturating_mul(1_000)));
+    }
+}
+
+fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, due: &mut DueWork) {
+    let Some((leader, log)) = state.leader.and_then(|id| Some((id, ledger.replica(id, tp)?))) else { return };
+    for &id in &state.replicas {
+        let offsets = ledger.replica(id, tp).map(|it| (it.log_start_offset, it.high_watermark, it.log_end_offset));
+        let (start, high_watermark, end) = offsets.unwrap_or_default();
+        let (what, position) = match state.isr.contains(&id) {
+            false if ledger.is_throttled() || !ledger.image.is_online(state, id) => continue,
+            false => ("caught up and joined the ISR", end),
+            true if start < log.log_start_offset => ("adopted its leader's log start offset", start),
+            true if high_watermark < log.high_watermark => ("adopted its leader's high watermark", high_watermark),
+            true if end < log.log_end_offset => ("fetched its leader's records", end),
+            true => continue,
+        };
+        if ledger.has_heavy_load || ledger.health.has_corruption || ledger.is_exposed(tp) || !ledger.image.is_active(id)
+        {
+            continue;
+        }
+        let since = ledger.leading_since(leader, tp).max(ledger.deciding_since(&[leader, id], BrokerId(-1)));
+        due.push((((id, tp), what, position.0), since, SECOND + reconnection_time(ledger)));
+    }
+}
+
+/// Returns how long a broker may wait on a connection that an earlier fault has left half open.
+fn reconnection_time(ledger: &Ledger) -> u64 {
+    let has_had_fault = ledger.health.all_undisturbed_since() > 0;
+    if has_had_fault { nanos(ledger.property_range("replica.socket.timeout.ms").1) } else { 0 }
+}
+
+fn list_expiries(ledger: &Ledger, due: &mut DueWork) {
+    let longest = |name| ledger.property_range(name).1;
+    let mut add = |tp: Option<TopicPartition>, what, position, since: u64, timeout_ms| {
+        let Some((tp, leader)) = tp.and_then(|tp| Some((tp, ledger.image.partition(tp)?.leader?))) else { return };
+        if !ledger.has_loss(tp) {
+            let since = since.max(ledger.committing_since(tp)).max(ledger.injected_at.unwrap_or(0));
+            due.push((((leader, tp), what, position), since, nanos(timeout_ms)));
+        }
+    };
+    for (id, stored) in
+        ledger.transactions.all().filter(|(_, it)| !is_in_progress(it) && !ledger.transactions.is_incomplete)
+    {
+        let (tp, timeout_ms) = (ledger.transaction_partition(id), longest("transactional.id.expiration.ms"));
+        add(tp, "removed an idle transactional id", stored.last_update.0, 0, timeout_ms);
+    }
+    for (name, group) in &ledger.sessions.groups {
+        let spoke_at = group.members.values().map(|member| member.spoke_at).fold(group.changed_at, u64::max);
+        let empty_since = spoke_at + group.session_timeout + 2 * group.rebalance_timeout;
+        if empty_since > ledger.now || ledger.has_transactions_in_progress() {
+            continue;
+        }
+        let mut records = ledger.groups.records_of(name).rev();
+        if let Some((end, Record::Offset { value: Some(_), .. })) =
+            records.find(|(_, it)| matches!(it, Record::Offset { .. }))
+        {
+            let timeout_ms =
+                60_000 * longest("offsets.retention.minutes") + longest("offsets.retention.check.interval.ms");
+            // A new coordinator first waits for the sessions of the members that it has loaded.
+            let timeout_ms = timeout_ms + (empty_since - spoke_at) / 1_000_000;
+            add(ledger.offsets_partition(name), "removed the offsets of an empty group", end.0, spoke_at, timeout_ms);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        event::ClusterEvent,
+        invariants::fixture::{Fixture, orders},
+    };
+    use metadata::config::Properties;
+    use protocol::ids::Offset;
+    use storage::event::{AppendOrigin, LogEvent};
+
+    #[test]
+    fn check_fails_when_running_broker_does_not_flush_within_flush_ms() {
+        let after = |fixture: Fixture, seconds| fixture.wait(seconds).inject(ClusterEvent::Settled);
+        let written = || {
+            let mut fixture = Fixture::new(INVARIANT).cluster();
+            let properties = Properties::new().with("log.flush.interval.ms", "5000").unwrap();
+            fixture.ledger.node_properties.insert(BrokerId(1), properties);
+            after(fixture.append(1, 0, 0, 0, AppendOrigin::Leader), 1)
+        };
+        assert_eq!(after(written(), 5).verdict, Ok(()));
+        assert!(after(written(), 20).verdict.is_err());
+        assert_eq!(
+            after(written().log(1, LogEvent::Synced { partition: orders(), up_to: Offset(1) }), 20).verdict,
+            Ok(())
+        );
+        assert_eq!(after(written().inject(ClusterEvent::Crashed { broker: 1, power: false }), 20).verdict, Ok(()));
+    }
+}

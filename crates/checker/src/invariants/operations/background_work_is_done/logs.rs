@@ -1,0 +1,178 @@
+//! Pure. The work that is due on one log. Events show neither sizes nor segments, so each rule uses a bound: a batch has
+//! at least its header, and a segment spans at most `segment.bytes` and `segment.ms`.
+
+use super::{DueWork, nanos, reconnection_time};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
+use crate::ledger::{Replica, SECOND};
+use broker_event::{DirectoryAction, ReplicaEvent};
+use collections::{SortedMap, SortedSet};
+use metadata::{
+    config::{
+        TopicConfig,
+        effective::{ConfigLayers, broker_long},
+    },
+    record::Record,
+};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
+use storage::event::LogEvent;
+
+/// The size of a batch's header, in bytes.
+const BATCH_BYTES_MIN: u64 = 61;
+/// The interval at which a broker looks for logs to flush and for a retention check that is due.
+const TICK: u64 = SECOND;
+
+/// The logs to which the running brokers have appended since they started.
+#[derive(Default)]
+pub(super) struct OpenLogs(SortedMap<(BrokerId, TopicPartition), OpenLog>);
+
+#[derive(Default)]
+struct OpenLog {
+    /// The topic's config on this broker, once it was resolved.
+    config: Option<TopicConfig>,
+    /// When the broker last changed a config or the log's directory.
+    changed_at: u64,
+    /// The offset from which the log's segments have been written with this config, in this directory.
+    known_from: Offset,
+    is_moving: bool,
+    /// The base offsets of the compacted segments, and the offset at which the last one ends.
+    cleaned: (SortedSet<Offset>, Offset),
+}
+
+impl OpenLogs {
+    pub(super) fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) {
+        let broker = observed.broker;
+        let reset = |log: &mut OpenLog, tp| {
+            let known_from = ledger.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.log_end_offset);
+            *log = OpenLog { changed_at: ledger.now, known_from, is_moving: log.is_moving, ..OpenLog::default() };
+        };
+        match observed.event {
+            AnyEvent::Log(LogEvent::Appended { partition, base_offset, .. }) => {
+                self.0
+                    .entry((broker, *partition))
+                    .or_insert_with(|| OpenLog { known_from: *base_offset, ..OpenLog::default() });
+            }
+            AnyEvent::Log(LogEvent::Cleaned { partition, from, to, .. }) => {
+                if let Some(OpenLog { cleaned: (segments, end), .. }) = self.0.get_mut(&(broker, *partition)) {
+                    segments.retain(|base_offset| !(from..to).contains(&base_offset));
+                    segments.insert(*from);
+                    *end = (*end).max(*to);
+                }
+            }
+            AnyEvent::Log(
+                LogEvent::Deleted { partition }
+                | LogEvent::Failed { partition, .. }
+                | LogEvent::Truncated { partition, .. },
+            )
+            | AnyEvent::Replica(ReplicaEvent::Stopped { partition }) => drop(self.0.remove(&(broker, *partition))),
+            AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => {
+                if let Some(log) = self.0.get_mut(&(broker, *partition)) {
+                    log.is_moving = *action == DirectoryAction::MoveStarted;
+                    reset(log, *partition);
+                }
+            }
+            AnyEvent::Replica(event) if may_configure(event) => {
+                self.0.iter_mut().filter(|((id, _), _)| *id == broker).for_each(|((_, tp), log)| reset(log, *tp));
+            }
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
+                self.0.retain(|(id, _), _| id.0 != *broker);
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn list(&mut self, ledger: &Ledger, due: &mut DueWork) {
+        for (&(broker, tp), log) in &mut self.0 {
+            let Some((replica, properties)) = ledger.replica(broker, tp).zip(ledger.node_properties.get(&broker))
+            else {
+                continue;
+            };
+            let since = ledger.health.undisturbed_since(&[broker]).max(log.changed_at);
+            let mut add = |what, position: Offset, from: u64, timeout| {
+                due.push((((broker, tp), what, position.0), since.max(from), timeout));
+            };
+            let is_assigned = ledger.image.partition(tp).is_some_and(|state| state.replicas.contains(&broker));
+            let Some(topic) = ledger.image.topic(tp.topic_id).filter(|_| is_assigned) else {
+                let since = ledger.deciding_since(&[broker], BrokerId(-1)).max(ledger.health.metadata_changed_at);
+                add("removed its unassigned replica", Offset::ZERO, since, SECOND + reconnection_time(ledger));
+                continue;
+            };
+            let is_informed = log.config.is_some() || ledger.image_of(broker).offset() == ledger.image.offset();
+            if !is_informed || !ledger.has_exact_clocks() || replica.log_start_offset >= replica.log_end_offset {
+                continue;
+            }
+            let config =
+                log.config.take().unwrap_or_else(|| TopicConfig::resolve(&ledger.image, properties, &topic.name));
+            if replica.synced < replica.log_end_offset {
+                add("flushed its log", replica.synced, 0, nanos(config.flush_ms) + TICK);
+            }
+            if config.cleanup_policy.delete && !ledger.has_service() {
+                let interval = nanos(properties.unsigned("log.retention.check.interval.ms")) + TICK;
+                let (start, age) =
+                    (replica.log_start_offset, nanos(config.retention_ms.unwrap_or(u64::MAX)) + interval);
+                if replica.high_watermark == replica.log_end_offset {
+                    add("emptied its idle log by retention.ms", replica.log_end_offset, 0, age);
+                }
+                if replica.leading.is_some() && age < ledger.now && !ledger.has_heavy_load {
+                    add(
+                        "rolled and deleted a segment",
+                        start,
+                        ledger.committing_since(tp),
+                        age + nanos(config.segment_ms),
+                    );
+                }
+                let size_max = config.retention_bytes.filter(|_| !config.cleanup_policy.compact);
+                let bytes = || bytes_min(ledger, tp, replica, start.max(log.known_from), replica.high_watermark);
+                if size_max.is_some_and(|size_max| bytes() > size_max.saturating_add(config.segment_bytes)) {
+                    add("applied retention.bytes", start, 0, interval);
+                }
+            }
+            if let Some(lag) = log.compaction_lag(ledger, tp, replica, &config)
+                && properties.boolean("log.cleaner.enable")
+                // A log that the cleaner once failed to read stays uncleanable.
+                && ledger.health.undisturbed_since(&[broker]) == 0
+            {
+                let layers = ConfigLayers::for_broker(&ledger.image, properties, Some(broker));
+                let backoff = broker_long(&layers, "log.cleaner.backoff.ms").unsigned_abs();
+                let backoff = nanos(backoff.max(properties.unsigned("log.cleaner.backoff.ms")));
+                add("compacted its log", log.cleaned.1, 0, lag + 2 * backoff);
+            }
+            log.config = Some(config);
+        }
+    }
+}
+
+impl OpenLog {
+    /// Returns how long the cleaner may leave the log alone, if it is sure to have a closed segment that is dirty.
+    fn compaction_lag(
+        &self,
+        ledger: &Ledger,
+        tp: TopicPartition,
+        replica: &Replica,
+        config: &TopicConfig,
+    ) -> Option<u64> {
+        if !config.cleanup_policy.compact || self.is_moving || ledger.has_service() || ledger.has_loss(tp) {
+            return None;
+        }
+        let from = self.cleaned.1.max(self.known_from).max(replica.log_start_offset);
+        let stable = ledger.committed.get(&tp)?.transactions.last_stable_offset(replica.high_watermark);
+        let dirty = bytes_min(ledger, tp, replica, from, stable).checked_sub(config.segment_bytes + 1)? + 1;
+        let clean = self.cleaned.0.len() as u64 * config.segment_bytes;
+        let knows_clean = self.known_from == Offset::ZERO;
+        let is_dirty = knows_clean && dirty as f64 / (clean + dirty) as f64 > config.min_cleanable_dirty_ratio;
+        Some(nanos(if is_dirty { config.min_compaction_lag_ms } else { config.max_compaction_lag_ms }))
+    }
+}
+
+fn may_configure(event: &ReplicaEvent) -> bool {
+    match event {
+        ReplicaEvent::MetadataApplied { record, .. } => matches!(**record, Record::Config { .. }),
+        event => matches!(event, ReplicaEvent::MetadataSnapshot { .. }),
+    }
+}
+
+/// Returns a lower bound on the size of a replica's batches in `[from, to)`.
+fn bytes_min(ledger: &Ledger, tp: TopicPartition, replica: &Replica, from: Offset, to: Offset) -> u64 {
+    let kept = replica.log.between(from, to).iter().filter(|batch| !ledger.is_compacted_away(tp, batch));
+    kept.count() as u64 * BATCH_BYTES_MIN
+}

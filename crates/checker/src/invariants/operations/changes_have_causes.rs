@@ -1,0 +1,222 @@
+//! Pure. Nothing that costs clients time or state happens without a request, a timeout or a fault that explains it.
+//!
+//! - A topic, its replicas and its configs stay until an admin request changes them.
+//! - A broker stays unfenced, a follower stays in the ISR, and a leader makes way only for the preferred one.
+//! - [`coordinators`] has the rules for groups and transactions.
+//! - A producer without idempotence writes a record twice only after a request has failed. `errors_are_justified`
+//!   requires a cause for that failure, and for the removal of a member and the rebalance of a classic group.
+
+mod coordinators;
+
+use super::{nanos, target_replicas};
+use crate::event::{ClientEvent, ClusterEvent, Exchange};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::ledger::SECOND;
+use broker_event::ReplicaEvent;
+use client::connection::RequestStage;
+use collections::{SortedMap, SortedSet};
+use metadata::{
+    event::ControllerEvent,
+    image::Image,
+    record::{ConfigResource, Record},
+};
+use protocol::{
+    api::{self, ApiKey},
+    error_code::ErrorCode,
+    ids::{BrokerId, TopicPartition},
+};
+use scenario::AdminOperation;
+
+/// Detects changes of the cluster that nothing has asked for.
+pub const INVARIANT: Invariant = Invariant {
+    name: "changes_have_causes",
+    description: "152: nothing is reconfigured, fenced, removed, aborted or duplicated without a request, a timeout or a \
+                  fault",
+    ..Invariant::stateful::<ChangesHaveCauses>(&[
+        EventKind::Replica,
+        EventKind::Fetch,
+        EventKind::Controller,
+        EventKind::Client,
+        EventKind::Simulator,
+        EventKind::Tenant,
+        EventKind::Exchange,
+    ])
+};
+
+/// The APIs that change a topic.
+const ADMIN_APIS: [ApiKey; 4] =
+    [api::ALTER_PARTITION_REASSIGNMENTS, api::INCREMENTAL_ALTER_CONFIGS, api::DELETE_TOPICS, api::ELECT_LEADERS];
+
+#[derive(Default)]
+struct ChangesHaveCauses {
+    coordinators: coordinators::CoordinatorCauses,
+    /// The number of requests of each of [`ADMIN_APIS`] that may still take effect.
+    undecided: SortedMap<ApiKey, u32>,
+    /// Whether a tenant has sent a request. These are no exchanges.
+    has_tenants: bool,
+    /// Whether the simulator has begun to stop nodes, at the end of the run.
+    is_ending: bool,
+    /// When a request last timed out, or a Produce request got an error.
+    failed_at: u64,
+    /// The time of each follower's last fetch from a leader, if it was at the end of the log.
+    caught_up: SortedMap<(BrokerId, TopicPartition, BrokerId), Option<u64>>,
+    /// The brokers that a leader or the controller has ever found too slow.
+    suspected: SortedSet<BrokerId>,
+}
+
+/// Returns by how much the network, the disks and `buggify!` can delay one round of fetches or heartbeats.
+fn margin(ledger: &Ledger) -> u64 {
+    SECOND / 2 + 8 * ledger.health.delay_max()
+}
+
+impl ChangesHaveCauses {
+    fn on_exchange(&mut self, ledger: &Ledger, exchange: &Exchange) {
+        let has_error = |is: fn(ErrorCode) -> bool| exchange.answers().iter().any(|entry| is(entry.error()));
+        let is_unknown = |code| matches!(code, ErrorCode::RequestTimedOut | ErrorCode::NotController);
+        match exchange.stage() {
+            RequestStage::TimedOut => self.failed_at = ledger.now,
+            _ if exchange.is(&[api::PRODUCE]) && has_error(|code| !code.is_none()) => self.failed_at = ledger.now,
+            _ if !exchange.is(&ADMIN_APIS) || has_error(is_unknown) => {}
+            RequestStage::Sent => *self.undecided.entry(exchange.api.key).or_default() += 1,
+            RequestStage::Answered(_) => *self.undecided.entry(exchange.api.key).or_insert(1) -= 1,
+        }
+    }
+
+    /// Describes what a metadata record changes without a cause.
+    fn uncaused(&self, ledger: &Ledger, record: &Record, before: &Image) -> Option<String> {
+        let is_requested = |api| self.has_tenants || ledger.has_service() || self.undecided.get(&api) > Some(&0);
+        let tp = match record {
+            Record::Config { resource: ConfigResource::Topic(topic), name, .. } => {
+                let is_new = before.topic_by_name(topic)?.partition_count() == 0;
+                return (!is_new && !is_requested(api::INCREMENTAL_ALTER_CONFIGS))
+                    .then(|| format!("{name} of {topic} changes"));
+            }
+            Record::RemoveTopic { topic_id } => {
+                return (!is_requested(api::DELETE_TOPICS)).then(|| format!("topic {topic_id} is deleted"));
+            }
+            Record::PartitionChange { topic_id, partition, .. } => {
+                TopicPartition { topic_id: *topic_id, partition: *partition }
+            }
+            _ => return None,
+        };
+        let (old, new) = (before.partition(tp)?, ledger.image.partition(tp)?);
+        if !target_replicas(old).eq(target_replicas(new)) && !is_requested(api::ALTER_PARTITION_REASSIGNMENTS) {
+            return Some(format!("{tp} gets other replicas"));
+        }
+        if self.is_ending || ledger.is_quorum_restored() || old.unclean_leader(record).is_some() {
+            return None;
+        }
+        let is_healthy = |id: &BrokerId| !self.suspected.contains(id) && ledger.health.undisturbed_since(&[*id]) == 0;
+        if let Some(id) = old.isr.iter().find(|id| new.replicas.contains(id) && !new.isr.contains(id) && is_healthy(id))
+        {
+            return Some(format!("{tp}: the controller removes broker {id} from the ISR"));
+        }
+        let deposed = old.leader.filter(|id| new.leader != Some(*id) && new.isr.contains(id))?;
+        let balances = ledger.node_properties.values().any(|it| it.boolean("auto.leader.rebalance.enable"));
+        let is_balancing = new.leader == new.preferred_leader() && (balances || is_requested(api::ELECT_LEADERS));
+        (!is_balancing).then(|| format!("{tp}: broker {deposed} loses its leadership"))
+    }
+
+    fn may_fence(&self, ledger: &Ledger, broker: BrokerId) -> bool {
+        let (shortest, longest) = ledger.property_range("broker.session.timeout.ms");
+        // `buggify!` can triple the interval between two heartbeats.
+        let silence = 3 * nanos(ledger.property_range("broker.heartbeat.interval.ms").1) + 2 * margin(ledger);
+        let since = ledger.deciding_since(&[broker], BrokerId(-1));
+        self.is_ending
+            || ledger.has_heavy_load
+            || silence >= nanos(shortest)
+            || since + nanos(longest) + ledger.slack() >= ledger.now
+    }
+
+    /// A follower that was at the end of the log falls behind only if something has kept it from fetching again.
+    fn may_shrink(&self, ledger: &Ledger, (leader, tp, follower): (BrokerId, TopicPartition, BrokerId)) -> bool {
+        let (shortest, longest) = ledger.property_range("replica.lag.time.max.ms");
+        let Some(Some(caught_up_at)) = self.caught_up.get(&(leader, tp, follower)) else { return true };
+        if ledger.has_exact_clocks() && ledger.now + nanos(1) < caught_up_at + nanos(shortest) {
+            return false;
+        }
+        let silence = nanos(ledger.property_range("replica.fetch.wait.max.ms").1) + margin(ledger);
+        let since = ledger.deciding_since(&[leader, follower], BrokerId(-1)).max(ledger.health.metadata_changed_at);
+        self.is_ending
+            || ledger.has_heavy_load
+            || ledger.health.has_corruption
+            || silence >= nanos(shortest)
+            || since + 2 * nanos(longest) + ledger.slack() >= ledger.now
+            || ledger.health.undisturbed_since(&[leader, follower]) >= *caught_up_at
+    }
+
+    /// Describes what an event changes without a cause.
+    fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Option<String> {
+        let node = observed.broker;
+        match observed.event {
+            AnyEvent::Exchange(exchange) => self.on_exchange(ledger, exchange),
+            AnyEvent::Tenant(_) => self.has_tenants = true,
+            AnyEvent::Simulator(ClusterEvent::Operation { what }) => {
+                self.is_ending |= AdminOperation::parse(what).is_err()
+            }
+            AnyEvent::Controller(ControllerEvent::BrokerDead { broker_id, .. }) => {
+                self.suspected.insert(*broker_id);
+                return (!self.may_fence(ledger, *broker_id)).then(|| format!("broker {broker_id} is fenced"));
+            }
+            AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. }) => {
+                let is_at_end = *fetch_offset >= ledger.replica(node, *partition)?.log_end_offset;
+                self.caught_up.insert((node, *partition, *follower), is_at_end.then_some(ledger.now));
+            }
+            AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. }) => {
+                self.suspected.extend(isr.difference(proposed).copied());
+                let removed = isr.difference(proposed).find(|id| !self.may_shrink(ledger, (node, *partition, **id)))?;
+                return Some(format!("{partition}: leader {node} removes follower {removed} from the ISR"));
+            }
+            AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => {
+                let sent =
+                    ledger.sent.get(*tag).filter(|sent| !sent.safe && sent.offset.is_some_and(|at| at != *offset))?;
+                let is_retried = self.failed_at.max(ledger.health.all_undisturbed_since()) >= sent.sent_at;
+                return (!is_retried).then(|| format!("record {tag} is written to {from} twice"));
+            }
+            _ => {}
+        }
+        ledger.new_record.as_ref().and_then(|(_, record, before)| self.uncaused(ledger, record, before))
+    }
+}
+
+impl Check for ChangesHaveCauses {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let change = self.observe(ledger, observed).or_else(|| self.coordinators.observe(ledger, observed));
+        change.map_or(Ok(()), |change| Err(format!("{change}, which nothing justifies")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, epoch, in_sync, named_partition, orders, producer, tag};
+    use transactions::metadata::TransactionState;
+
+    fn cluster() -> Fixture {
+        let mut fixture = Fixture::new(INVARIANT).cluster();
+        fixture.ledger.untagged_topics = Some(SortedSet::new());
+        fixture
+    }
+
+    #[test]
+    fn check_fails_when_metadata_changes_without_request_or_fault() {
+        assert!(cluster().record(Record::RemoveTopic { topic_id: orders().topic_id }).verdict.is_err());
+        assert!(cluster().record(in_sync(&[1, 2])).verdict.is_err());
+        let crashed = cluster().inject(ClusterEvent::Crashed { broker: 3, power: false });
+        assert_eq!(crashed.record(in_sync(&[1, 2])).verdict, Ok(()));
+    }
+
+    #[test]
+    fn check_fails_when_record_is_duplicated_without_failure() {
+        let sent = ClientEvent::SendInvoked { to: named_partition(), tag: tag(0), safe: false, keyed: None };
+        assert!(cluster().client(sent).polled(0, 0, 1).polled(0, 1, 1).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_coordinator_aborts_or_rebalances_early() {
+        let open = || cluster().stored(TransactionState::Ongoing, producer(1, 0));
+        assert!(open().stored(TransactionState::PrepareAbort, producer(1, 1)).verdict.is_err());
+        assert_eq!(open().wait(6).stored(TransactionState::PrepareAbort, producer(1, 1)).verdict, Ok(()));
+        assert!(cluster().groups(0, 0, vec![epoch(1)]).groups(1, 0, vec![epoch(2)]).verdict.is_err());
+    }
+}

@@ -1,0 +1,158 @@
+//! Pure. What a coordinator may not do by itself:
+//!
+//! - abort a transaction before its timeout, or remove a transactional id or an offset before it has expired;
+//! - bump the epoch of a consumer group whose members and topics are the same;
+//! - release a partition that its member still reports as owned.
+
+use super::nanos;
+use crate::event::Exchange;
+use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
+use crate::ledger::TransactionTransition;
+use broker_event::{ReplicaEvent, TransactionEvent};
+use client::connection::RequestStage;
+use collections::SortedMap;
+use groups::record::{CurrentAssignmentValue, Record};
+use protocol::{
+    api,
+    ids::{BrokerId, Offset, PartitionIndex, TopicPartition, WallMillis},
+    transaction::ProducerIdAndEpoch,
+};
+use transactions::metadata::TransactionState;
+
+/// The error from rounding the times of two clocks to milliseconds, in nanoseconds.
+const ROUNDING: u64 = 5_000_000;
+
+/// The requests and the times from which a coordinator's actions follow.
+#[derive(Default)]
+pub(super) struct CoordinatorCauses {
+    /// A timestamp that a coordinator has taken, and the virtual time at which it did.
+    timestamp: Option<(WallMillis, u64)>,
+    /// The number of requests that may still abort a transaction, by transactional id and by the producer in them.
+    aborts: SortedMap<(String, ProducerIdAndEpoch), u32>,
+    /// The partitions of its logged assignment that each client has reported as owned in its last heartbeat.
+    owned: SortedMap<BrokerId, Vec<TopicPartition>>,
+}
+
+impl CoordinatorCauses {
+    /// Describes what an event changes without a cause.
+    pub(super) fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Option<String> {
+        match observed.event {
+            AnyEvent::Exchange(exchange) if exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]) => {
+                return self.released(ledger, observed.broker, exchange);
+            }
+            AnyEvent::Exchange(exchange) if exchange.is(&[api::INIT_PRODUCER_ID, api::END_TXN]) => {
+                let id = exchange
+                    .subject()
+                    .transactional_id
+                    .filter(|_| exchange.request().find_number(&["committed"]) != Some(1))?;
+                let count = self.aborts.entry((id.to_owned(), exchange.producer()?)).or_default();
+                *count += u32::from(*exchange.stage() == RequestStage::Sent);
+                *count -= u32::from(exchange.response().is_some_and(|response| response.number("error_code") == 0));
+            }
+            AnyEvent::Coordinator(TransactionEvent::Written { records, .. }) if self.timestamp.is_none() => {
+                self.timestamp = records.iter().find_map(|it| Some((it.metadata.as_ref()?.last_update, ledger.now)));
+            }
+            AnyEvent::Replica(ReplicaEvent::GroupsWritten {
+                partition, leader_epoch, base_offset, records, ..
+            }) if ledger.groups.is_latest(*partition, *leader_epoch) && !ledger.has_loss(*partition) => {
+                let log = (observed.broker, *partition, *base_offset);
+                return records
+                    .iter()
+                    .find_map(|record| self.expired(ledger, log, record))
+                    .or_else(|| rebalanced(ledger, records));
+            }
+            _ => {}
+        }
+        ledger.transactions.newly_committed.iter().find_map(|change| self.ended(ledger, change))
+    }
+
+    /// Returns whether a period that began at a coordinator's timestamp is known not to have passed.
+    fn is_early(&self, ledger: &Ledger, from: WallMillis, period_ms: u64) -> bool {
+        let Some((wall, at)) = self.timestamp.filter(|_| ledger.has_exact_clocks() && !ledger.has_service()) else {
+            return false;
+        };
+        ledger.now + ROUNDING < (at + nanos(period_ms)).saturating_add_signed((from.0 - wall.0) * 1_000_000)
+    }
+
+    fn ended(
+        &self,
+        ledger: &Ledger,
+        TransactionTransition { id, partition, before, after }: &TransactionTransition,
+    ) -> Option<String> {
+        let before = before.as_ref().filter(|_| !ledger.has_loss(*partition) && !ledger.transactions.is_incomplete)?;
+        let Some(after) = after else {
+            let (period_ms, _) = ledger.property_range("transactional.id.expiration.ms");
+            return self.is_early(ledger, before.last_update, period_ms).then(|| format!("{id} expires"));
+        };
+        let is_requested = |producer| self.aborts.get(&(id.to_string(), producer)) > Some(&0);
+        let is_uncaused = (before.state, after.state) == (TransactionState::Ongoing, TransactionState::PrepareAbort)
+            && ![before.producer, ProducerIdAndEpoch::NONE].into_iter().any(is_requested)
+            && self.is_early(
+                ledger,
+                before.start.unwrap_or(before.last_update),
+                before.timeout_ms.unsigned_abs().into(),
+            );
+        is_uncaused.then(|| format!("the transaction of {id} is aborted"))
+    }
+
+    fn expired(
+        &mut self,
+        ledger: &Ledger,
+        (broker, log, end): (BrokerId, TopicPartition, Offset),
+        record: &Record,
+    ) -> Option<String> {
+        let Record::Offset { group, topic, partition, value } = record else { return None };
+        if let Some(value) = value {
+            self.timestamp.get_or_insert((value.committed_at, ledger.now));
+            return None;
+        }
+        // Only tenants delete groups and offsets, and their groups have no members.
+        let last =
+            ledger.sessions.groups.get(&**group).and(ledger.logged_offset(broker, log, end, record))?.committed?;
+        let period_ms = 60_000 * ledger.property_range("offsets.retention.minutes").0;
+        let is_uncaused = !ledger.is_of_deleted_topic(last)
+            && !ledger.is_quorum_restored()
+            && self.is_early(ledger, last.committed_at, period_ms);
+        is_uncaused.then(|| format!("the offset of {group} for {topic}-{partition} expires"))
+    }
+
+    fn released(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Option<String> {
+        let reported = self.owned.remove(&client);
+        let (group, id) = (exchange.subject().group?, exchange.member().filter(|_| exchange.generation() > Some(0))?);
+        let (.., current) = ledger.groups.assignments(group).rev().find(|(_, member, _)| ***member == *id)?;
+        let CurrentAssignmentValue { assigned, pending_revocation, .. } = current?;
+        let has = |tp: &TopicPartition| {
+            [assigned, pending_revocation]
+                .iter()
+                .any(|it| it.get(&tp.topic_id).is_some_and(|it| it.contains(&tp.partition)))
+        };
+        if *exchange.stage() == RequestStage::Sent {
+            let topics = exchange.request().structs("topic_partitions").filter_map(|it| Some((it.topic_id()?, it)));
+            let owned = topics.flat_map(|(topic_id, topic)| {
+                topic
+                    .numbers("partitions")
+                    .map(move |at| TopicPartition { topic_id, partition: PartitionIndex(at as i32) })
+            });
+            self.owned.insert(client, owned.filter(has).collect());
+            return None;
+        }
+        let tp = reported?.into_iter().find(|tp| !has(tp))?;
+        let is_only_cause = exchange.response()?.number("error_code") == 0
+            && !ledger.sessions.member(group, id)?.has_abandoned_heartbeat
+            && ledger.leading_since(exchange.broker, ledger.offsets_partition(group)?) < exchange.sent_at;
+        is_only_cause.then(|| format!("{group} releases {tp} while {id} owns it"))
+    }
+}
+
+fn rebalanced(ledger: &Ledger, records: &[Record]) -> Option<String> {
+    let group = records.iter().find(|record| matches!(record, Record::ConsumerGroup { .. }))?.group();
+    if records.iter().any(|record| matches!(record, Record::Member { .. } | Record::RegularExpression { .. })) {
+        return None;
+    }
+    let mut values = ledger.groups.records_of(group).rev().filter_map(|(_, record)| match record {
+        Record::ConsumerGroup { value, .. } => Some(value.as_ref()),
+        _ => None,
+    });
+    let (new, old) = (values.next()??, values.next()??);
+    (new.epoch != old.epoch && new.metadata_hash == old.metadata_hash).then(|| format!("{group} rebalances"))
+}

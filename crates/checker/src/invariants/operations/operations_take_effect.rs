@@ -1,0 +1,230 @@
+//! Pure. The postconditions of admin requests. At some time between a request and its response, the committed metadata
+//! has had the effect of a success, or the reason for a refusal. In an undisturbed cluster, no such request times out.
+//!
+//! `changes_have_causes` checks that an effect lasts, and `deletion_is_allowed` that replicas apply DeleteRecords.
+
+use super::target_replicas;
+use crate::event::{Entry, Exchange};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, liveness::overdue};
+use crate::ledger::{AnswerSource, SECOND};
+use client::connection::RequestStage;
+use metadata::{
+    image::{Image, PartitionImage},
+    record::ConfigResource,
+};
+use protocol::{
+    api,
+    error_code::ErrorCode as E,
+    ids::{BrokerId, MetadataOffset},
+    tree::Struct,
+};
+
+/// Detects admin requests that time out, are refused or have no effect, all without a reason.
+pub const INVARIANT: Invariant = Invariant {
+    name: "operations_take_effect",
+    description: "150: an admin request gets a response, is refused only for a reason, and is in effect if it succeeds",
+    ..Invariant::stateless(&[EventKind::Exchange], check)
+};
+
+/// The APIs that refuse a request whose effect is there already.
+const REFUSING_REPEATS: [api::ApiKey; 4] =
+    [api::CREATE_TOPICS, api::CREATE_PARTITIONS, api::DELETE_TOPICS, api::ELECT_LEADERS];
+
+/// Returns whether an image agrees with one result of a response, or `None` if the result says nothing about it.
+type Postcondition = fn(&Image, &Exchange, &Entry<'_>) -> Option<bool>;
+
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
+    let agrees: Postcondition = match exchange.api.key {
+        api::CREATE_TOPICS | api::CREATE_PARTITIONS | api::DELETE_TOPICS => topic,
+        api::ALTER_PARTITION_REASSIGNMENTS => reassignment,
+        api::ELECT_LEADERS => election,
+        api::INCREMENTAL_ALTER_CONFIGS => configs,
+        api::UPDATE_FEATURES => features,
+        api::UNREGISTER_BROKER => registration,
+        api::DELETE_RECORDS => return check_deadline(ledger, exchange).and_then(|()| check_deletion(ledger, exchange)),
+        api::ALTER_REPLICA_LOG_DIRS | api::DESCRIBE_LOG_DIRS => return check_deadline(ledger, exchange),
+        _ => return Ok(()),
+    };
+    // A deposed controller may answer from old metadata if it has nothing to write.
+    let is_current = ledger.deciding_since(&[exchange.broker], BrokerId(-1)) < exchange.sent_at;
+    let oldest = ledger.image_when(exchange.broker, exchange.sent_at).filter(|_| is_current);
+    for entry in exchange.answers().iter().filter(|entry| entry.fields.has("error_code")) {
+        let images = || ledger.images_back_to(oldest.map_or(MetadataOffset(0), Image::offset));
+        let is_always = |result| images().all(|image| agrees(image, exchange, entry) == Some(result));
+        let must_change = exchange.is(&REFUSING_REPEATS) && entry.error().is_none();
+        if (is_always(false) || must_change && is_always(true))
+            && !ledger.excuses_answer(exchange, AnswerSource::Metadata)
+        {
+            return Err(format!("{exchange} got {} for {entry}, which the metadata contradicts", entry.error()));
+        }
+    }
+    check_deadline(ledger, exchange)
+}
+
+fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
+    let has_timed_out = *exchange.stage() == RequestStage::TimedOut
+        || exchange.answers().iter().any(|entry| entry.error() == E::RequestTimedOut);
+    if !has_timed_out || ledger.health.has_had_quotas || ledger.has_heavy_load {
+        return Ok(());
+    }
+    let mut since = ledger.deciding_since(&[], BrokerId(-1)).max(ledger.health.all_undisturbed_since());
+    // A fault may have left the request, or the one that the broker forwards, on a dead connection.
+    if ledger.health.all_undisturbed_since() > 0 && since + ledger.now - exchange.sent_at > exchange.sent_at {
+        return Ok(());
+    }
+    if exchange.is(&[api::DELETE_RECORDS]) {
+        // It also waits for the replicas outside the ISR, which may be throttled.
+        for tp in exchange.requested().iter().filter_map(|entry| entry.partition_in(&ledger.image)) {
+            let is_full = ledger.image.partition(tp).is_some_and(|state| state.isr.len() == state.replicas.len());
+            since = since.max(if is_full { ledger.committing_since(tp) } else { ledger.now });
+        }
+    }
+    let late = overdue(ledger, since.max(exchange.sent_at), SECOND);
+    late.map_or(Ok(()), |late| Err(format!("{exchange} has timed out after waiting {late}")))
+}
+
+fn check_deletion(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
+    for entry in exchange.answers() {
+        let Some((tp, sent)) = entry.partition_in(&ledger.image).zip(exchange.request_for(&entry)) else { continue };
+        let is_leading = ledger.leading_since(exchange.broker, tp) < exchange.sent_at;
+        let committed = ledger.health.high_watermark_at(exchange.broker, tp, exchange.sent_at).filter(|_| is_leading);
+        let Some(committed) = committed else { continue };
+        let before = Some(sent.number("offset")).filter(|offset| *offset != -1).unwrap_or(committed.0);
+        let agrees = match entry.error() {
+            E::None => entry.fields.number("low_watermark") >= before,
+            E::OffsetOutOfRange => !(0..=committed.0).contains(&before),
+            _ => true,
+        };
+        if !agrees {
+            let (code, low_watermark) = (entry.error(), entry.fields.number("low_watermark"));
+            return Err(format!(
+                "{exchange} got {code} and low watermark {low_watermark} for {entry}, offset {before}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn partition<'a>(image: &'a Image, entry: &Entry<'_>) -> Option<&'a PartitionImage> {
+    image.partition(entry.partition_in(image)?)
+}
+
+/// Returns whether a config has the value in a request. The controller may remove the spaces from a list.
+fn has_value(image: &Image, resource: &ConfigResource, config: &Struct) -> bool {
+    let stored = image.configs.get(resource, config.text("name"));
+    stored.is_some_and(|stored| stored.replace(' ', "") == config.text("value").replace(' ', ""))
+}
+
+fn topic(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
+    let name = entry.topic?;
+    let found = image.topic_by_name(name);
+    if exchange.is(&[api::DELETE_TOPICS]) {
+        return entry.error().is_none().then_some(found.is_none());
+    }
+    let sent = exchange.request().structs("topics").find(|sent| sent.text("name") == name)?;
+    let count = sent.find_number(&["num_partitions", "count"])? as usize;
+    let replicas = sent.find_number(&["replication_factor"]).map(|factor| factor as usize);
+    Some(match entry.error() {
+        E::None => found.is_some_and(|topic| {
+            let mut configs = sent.children().filter(|child| child.has("value"));
+            topic.partition_count() == count
+                && topic.partitions().all(|(_, state)| replicas.is_none_or(|replicas| state.replicas.len() == replicas))
+                && configs.all(|config| has_value(image, &ConfigResource::Topic(name.into()), config))
+        }),
+        E::TopicAlreadyExists => found.is_some(),
+        E::InvalidPartitions => name.starts_with("__") || found.is_some_and(|topic| topic.partition_count() >= count),
+        E::InvalidReplicationFactor => {
+            let replicas = replicas.or_else(|| found?.partitions().map(|(_, state)| state.replicas.len()).max())?;
+            image.brokers().filter(|(_, broker)| broker.is_active()).count() < replicas
+        }
+        _ => return None,
+    })
+}
+
+fn reassignment(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
+    let sent = entry.partition.and(exchange.request_for(entry))?;
+    let target: Vec<BrokerId> = sent.numbers("replicas").map(|id| BrokerId(id as i32)).collect();
+    let has = |holds: &dyn Fn(&PartitionImage) -> bool| partition(image, entry).is_some_and(holds);
+    Some(match (entry.error(), target.is_empty()) {
+        (E::None | E::NoReassignmentInProgress, true) => has(&|state| !state.is_reassigning()),
+        (E::None, false) => has(&|state| target_replicas(state).eq(target.iter().copied())),
+        (E::InvalidReplicaAssignment, true) => {
+            has(&|state| state.isr.iter().all(|id| state.adding_replicas.contains(id)))
+        }
+        (E::InvalidReplicaAssignment, false) => {
+            target.iter().enumerate().any(|(at, id)| image.broker(*id).is_none() || target[..at].contains(id))
+        }
+        (E::InvalidReplicationFactor, _) => exchange.request().number("allow_replication_factor_change") == 0,
+        (E::NoReassignmentInProgress, false) => false,
+        _ => return None,
+    })
+}
+
+fn election(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
+    let state = entry.partition.map(|_| partition(image, entry))?;
+    let is_unclean = exchange.request().number("election_type") == 1;
+    Some(match entry.error() {
+        E::None | E::ElectionNotNeeded if is_unclean => state.is_some_and(|it| it.leader.is_some()),
+        E::None | E::ElectionNotNeeded => state.is_some_and(|it| it.leader == it.preferred_leader()),
+        E::PreferredLeaderNotAvailable => state.is_some_and(|it| !it.isr.contains(&it.replicas[0])),
+        E::EligibleLeadersNotAvailable => state.is_some_and(|it| it.leader.is_none()),
+        _ => return None,
+    })
+}
+
+fn configs(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
+    let (kind, name) = (entry.fields.number("resource_type"), entry.fields.text("resource_name"));
+    let mut resources = exchange.request().structs("resources");
+    let sent = resources.find(|sent| (sent.number("resource_type"), sent.text("resource_name")) == (kind, name))?;
+    // The numbers are those of Kafka's `ConfigResource.Type` and `AlterConfigOp.OpType`.
+    let resource = match kind {
+        2 => ConfigResource::Topic(name.into()),
+        4 => ConfigResource::Broker(name.parse().ok().map(BrokerId)),
+        32 => ConfigResource::Group(name.into()),
+        _ => return None,
+    };
+    let is_applied = |config: &Struct| match config.number("config_operation") {
+        0 => has_value(image, &resource, config),
+        1 => image.configs.get(&resource, config.text("name")).is_none(),
+        _ => true,
+    };
+    entry.error().is_none().then(|| sent.structs("configs").all(is_applied))
+}
+
+fn features(image: &Image, exchange: &Exchange, _: &Entry<'_>) -> Option<bool> {
+    let level = |update: &Struct| i64::from(image.features.level(update.text("feature")).unwrap_or(0));
+    let mut updates = exchange.request().structs("feature_updates");
+    let has_succeeded = exchange.answers().iter().all(|entry| entry.error().is_none());
+    has_succeeded.then(|| updates.all(|update| level(update) == update.number("max_version_level")))
+}
+
+fn registration(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
+    let broker = image.broker(BrokerId(exchange.request().number("broker_id") as i32));
+    match entry.error() {
+        E::None | E::BrokerIdNotRegistered => Some(broker.is_none()),
+        E::InvalidRequest => Some(broker.is_some()),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, messages};
+    use protocol::messages::*;
+
+    #[test]
+    fn check_fails_when_result_contradicts_metadata() {
+        let grow = |count, error: E| {
+            let topic = create_partitions_request::CreatePartitionsTopic::default().with_name(topic_name("orders"));
+            let request = CreatePartitionsRequest::default().with_topics(vec![topic.with_count(count)]);
+            let result = create_partitions_response::CreatePartitionsTopicResult::default();
+            let result = result.with_name(topic_name("orders")).with_error_code(error.code());
+            let response = CreatePartitionsResponse::default().with_results(vec![result]);
+            Fixture::new(INVARIANT).cluster().exchange(1, messages(3, &request, Some(response))).verdict
+        };
+        assert!(grow(1, E::None).is_ok() && grow(1, E::InvalidPartitions).is_ok());
+        assert!(grow(2, E::None).is_err() && grow(2, E::InvalidPartitions).is_err());
+    }
+}
