@@ -1,6 +1,6 @@
 # `make help` lists the targets.
 
-SEEDS ?= 500
+SEEDS ?= 2000
 FIRST_SEED ?=
 ONLY ?=
 ARGS ?=
@@ -23,7 +23,7 @@ STATIC = $(shell uname -m)-unknown-linux-gnu
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster quick test test-clusters \
 	test-crates test-pins check check-format check-lints \
-	check-production check-docs check-alerts deny scenarios sweep selftest auto-mutants interop calibrate upgrade-test deb \
+	check-production check-docs check-alerts deny scenarios sweep score selftest auto-mutants interop calibrate upgrade-test deb \
 	book testkit bench bench-partitions bench-scale soak check-bench sim-bench fmt fix bless verify clean
 
 help: ## List these targets
@@ -118,8 +118,12 @@ deny: ## Check the dependencies' licences, sources and advisories; needs cargo-d
 scenarios: build ## Run every scenario twice with its seeds; ONLY=isr selects one folder
 	$(GREGOR) sim run $(if $(ONLY),scenarios/$(ONLY)) --twice
 
-sweep: build ## Run random scenarios twice and compare their trace hashes; SEEDS=500, FIRST_SEED=hex
-	$(GREGOR) sim sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--from $(FIRST_SEED)) --twice
+sweep: simulator ## Search for bugs with the optimised simulator, and repeat 1 run in 20; SEEDS=2000, FIRST_SEED=hex
+	target/gregor-sim sim sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--from $(FIRST_SEED)) --twice-every 20 $(ARGS)
+
+score: ## Count the held-out mutants that the search catches in 20 CPU minutes; ARGS='tuning --cpu 5m'
+	$(CARGO) build $(DEVELOPMENT) --features auto-mutants --bin gregor-sim
+	$(GREGOR)-sim sim score $(ARGS)
 
 selftest: build ## Run the mutation tests: which invariant catches each mutant, and after how many seeds
 	$(GREGOR) sim selftest

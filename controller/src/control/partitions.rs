@@ -116,7 +116,7 @@ impl<'a> ChangeBuilder<'a> {
         runtime::sometimes!(!elr.is_empty(), "controller: the ISR is below min ISR and the ELR is not empty");
         runtime::sometimes!(leader.is_none(), "controller: a partition has no electable leader");
         let last_known_elr = match leader {
-            Some(_) => Vec::new(),
+            Some(_) => runtime::mutated!("last-known-leader-stays", Vec::new(), self.state.last_known_elr.clone()),
             // The leader, or else the first ISR member, when the ISR became empty. Kept until the next leader.
             None if self.isr.is_empty() && self.state.last_known_elr.is_empty() => {
                 self.state.leader.or(self.state.isr.first().copied()).into_iter().collect()

@@ -17,6 +17,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "last-known-leader-stays",
+        source: "KIP-966",
+        about: "a partition that gets a leader keeps its last known leader, for a later election",
+        expected: &["partition_state_is_valid"],
+        seeds_max: 200,
+    },
+    Mutant {
         name: "last-leader-leads",
         source: "PartitionChangeBuilder.electAnyLeader, KIP-966",
         about: "after all replicas crash, the last leader is elected regardless of the data that it lost",

@@ -12,6 +12,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 200,
     },
     Mutant {
+        name: "leave-is-ignored",
+        source: "GroupMetadataManager.consumerGroupLeave",
+        about: "a member that leaves a consumer group stays in it until its session expires",
+        expected: &["group_state_is_valid"],
+        seeds_max: 200,
+    },
+    Mutant {
         name: "applies-after-failed-append",
         source: "CoordinatorRuntime, SnapshottableCoordinator.revertLastWrittenOffset",
         about: "a coordinator applies the records of an operation although their append failed",

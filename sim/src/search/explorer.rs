@@ -30,7 +30,7 @@ const START_MS_MAX: u64 = 25_000;
 struct BranchPoint {
     /// The number of runs that have reached the state, or were started to.
     visits: u64,
-    /// The run that has reached it soonest, and when.
+    /// The latest run that has reached it, and when.
     job: SimJob,
     at_ms: u64,
 }
@@ -87,9 +87,7 @@ impl Explorer {
             let first = || BranchPoint { visits: 0, job: job.clone(), at_ms };
             let point = self.points.entry(state.kind).or_default().entry(state.id).or_insert_with(first);
             point.visits += 1;
-            if at_ms < point.at_ms {
-                (point.job, point.at_ms) = (job.clone(), at_ms);
-            }
+            (point.job, point.at_ms) = (job.clone(), at_ms);
         }
     }
 
@@ -101,6 +99,7 @@ impl Explorer {
         let point = points.get_mut(&draws.weighted("state", &weights))?;
         point.visits += 1;
         let mut lineage = Lineage::parse(&point.job.source)?;
+        lineage.0.retain(|(at_ms, _)| *at_ms < point.at_ms);
         lineage.0.push((point.at_ms, draws.seed));
         Some(SimJob { source: lineage.to_string(), ..point.job.clone() })
     }

@@ -26,7 +26,7 @@ pub use given::faults_over;
 
 /// The length of a timeline, in milliseconds. It allows for two or three failure detections in a row.
 const DURATION_MS: (u64, u64) = (10_000, 16_000);
-/// The time before the first step, in which the clients write some data, in milliseconds.
+/// The time at the end of a timeline in which no step starts, in milliseconds.
 const QUIET_MS: u64 = 1_000;
 /// For how long a branch adds steps, and how much longer its timeline lasts, in milliseconds.
 const BRANCH_MS: (u64, u64) = (4_000, 3_000);
@@ -47,7 +47,7 @@ pub fn scenario(seed: u64) -> Scenario {
     features::add(draws, &mut scenario);
     configs::add(draws, &mut scenario);
     let (count, end_ms) = (draws.between("steps", 0, 4, 14), millis(scenario.duration) - QUIET_MS);
-    timeline::extend(draws, &actions::choose(draws, &scenario), count, (QUIET_MS, end_ms), &mut scenario);
+    timeline::extend(draws, &actions::choose(draws, &scenario), count, (0, end_ms), &mut scenario);
     scenario
 }
 

@@ -6,6 +6,7 @@ mod active_offsets_do_not_expire;
 mod commits_are_fenced;
 mod coordinator_state_matches_log;
 mod generations_advance;
+mod group_state_is_valid;
 mod groups_keep_their_partition;
 mod groups_skip_nothing;
 mod members_are_admitted;
@@ -32,4 +33,5 @@ pub(super) const ALL: &[Invariant] = &[
     groups_skip_nothing::INVARIANT,
     processed_once::INVARIANT,
     members_are_admitted::INVARIANT,
+    group_state_is_valid::INVARIANT,
 ];

@@ -22,6 +22,7 @@ mod no_truncation_of_committed;
 mod one_broker_epoch;
 mod one_leader_per_epoch;
 mod only_dead_brokers_unregister;
+mod partition_state_is_valid;
 mod prefixes_agree;
 mod reassignment_ends_in_sync;
 mod served_metadata_is_committed;
@@ -56,4 +57,5 @@ pub(super) const ALL: &[Invariant] = &[
     reassignment_ends_in_sync::INVARIANT,
     truncation_converges::INVARIANT,
     delayed_produces_complete::INVARIANT,
+    partition_state_is_valid::INVARIANT,
 ];

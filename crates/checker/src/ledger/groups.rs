@@ -178,6 +178,11 @@ impl GroupLogs {
         self.records_in(group, |index| &index.all)
     }
 
+    /// Like [`Self::records_of`], without the batches that have only offsets.
+    pub fn membership<'a>(&'a self, group: &'a str) -> impl Iterator<Item = (Offset, &'a Record)> {
+        self.records_in(group, |index| &index.membership)
+    }
+
     fn records_in<'a>(
         &'a self,
         group: &'a str,

@@ -43,7 +43,7 @@ impl ConsumerGroup {
             instrumentation::reachable!("static member leaves a consumer group temporarily");
             vec![self.leave_temporarily(member)]
         } else {
-            self.remove([member], topics)
+            instrumentation::mutated!("leave-is-ignored", self.remove([member], topics), Vec::new())
         };
         let response = HeartbeatResponse {
             member: member.clone(),

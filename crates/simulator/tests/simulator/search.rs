@@ -1,4 +1,4 @@
-//! The random search as a maintainer runs it: sweeps, replay tokens, pins and the guided search.
+//! The random search as a maintainer runs it: sweeps, replay tokens, pins and branches.
 
 use super::program;
 use std::process::{Command, Output};
@@ -62,27 +62,21 @@ fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
 }
 
 #[test]
-fn guided_search_is_independent_of_job_count() {
-    let search = |jobs: &str| {
-        let temporary = tempfile::tempdir().unwrap();
-        // One round of seeds, followed by a round with two guided runs.
-        let out = Command::new(program())
-            .args(["sim", "sweep", "--from", "59", "--seeds", "10", "--guided", "--round", "6", "--hashes"])
-            .args(["--jobs", jobs])
-            .current_dir(&temporary)
-            .output()
-            .expect("the binary runs");
-        let output = text(&out.stdout);
-        assert!(out.status.success(), "{output}");
-        output
-    };
-    let hashes = |output: &str| output.lines().filter(|line| line.contains('@')).map(str::to_owned).collect::<Vec<_>>();
-    let (output, again) = std::thread::scope(|scope| {
-        let on_two_cores = scope.spawn(|| search("2"));
-        (search("1"), on_two_cores.join().expect("the search passes"))
-    });
-    let found = hashes(&output);
-    assert_eq!(found, hashes(&again));
-    assert!(found.len() == 10 && found.iter().any(|line| line.contains("guided-")), "{found:?}");
-    assert!(output.contains(" kill="), "the summary counts the faults: {output}");
+fn sweep_branches_and_shows_the_growth_of_its_coverage() {
+    let out = gregor(&["sim", "sweep", "--seeds", "16", "--branches", "100", "--twice-every", "15", "--hashes"]);
+    let output = text(&out.stdout);
+    assert!(out.status.success(), "{output}");
+    assert_eq!(output.lines().filter(|line| line.starts_with("swarm/")).count(), 6, "{output}");
+    assert!(output.contains("2 identical, 0 different") && output.contains("Coverage still grows"), "{output}");
+}
+
+#[test]
+fn failed_branch_is_a_scenario_file_that_replays_to_the_same_hash() {
+    let temporary = tempfile::tempdir().unwrap();
+    let folder = temporary.path().join("run");
+    let folder = folder.to_str().unwrap();
+    let found = gregor(&["sim", "replay", "swarm/1.7/2.9:1+ack-before-replication@0", "--out", folder]);
+    assert_eq!(found.status.code(), Some(1), "{found:?}");
+    let replayed = text(&gregor(&["sim", "replay", folder]).stdout);
+    assert!(replayed.contains("Bug in gregor") && replayed.contains("the same as the recorded run"), "{replayed}");
 }

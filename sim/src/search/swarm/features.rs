@@ -210,7 +210,12 @@ fn secured(draws: &KeyedRng, scenario: &mut Scenario) {
     }
     add_topic(scenario, SHARED, 1);
     // The rate is low, so that the fetches of tenants wait.
-    add_client(scenario, Produce, SHARED).rate_per_s = 3;
+    scenario.workloads.push(Workload {
+        topic: SHARED.into(),
+        clients: 1,
+        rate_per_s: 3,
+        ..scenario.workloads[0].clone()
+    });
     let tenants = add_client(scenario, Tenant, SHARED);
     (tenants.clients, tenants.rate_per_s) = (3, 2 * tenants.rate_per_s);
     add_client(scenario, Acls, SHARED).rate_per_s = 1;

@@ -32,7 +32,8 @@ pub fn extend(
         });
         let at_ms = following.unwrap_or_else(|| draws.between("at", 0, first_ms, last_ms));
         let waits = following.is_none() && draws.chance("waits", 0, waiting_percent);
-        let steps = StepDraw { draws, scenario, earlier, at_ms, waits }.steps(draws.pick("action", 0, actions));
+        let steps =
+            StepDraw { draws, scenario, earlier, first_ms, at_ms, waits }.steps(draws.pick("action", 0, actions));
         scenario.timeline.extend(steps);
     }
     restrict_for_restore(scenario);
@@ -45,6 +46,8 @@ struct StepDraw<'a> {
     scenario: &'a Scenario,
     /// A step whose node this one may strike too.
     earlier: Option<&'a TimelineStep>,
+    /// The earliest start of any step, and that of this one.
+    first_ms: u64,
     at_ms: u64,
     /// Whether the step waits for a condition from that time on.
     waits: bool,
@@ -64,8 +67,8 @@ impl StepDraw<'_> {
             }],
             Action::Messages(kind, traffic) => {
                 // Some APIs are sent only at the start, or rarely.
-                let is_lasting = self.earlier.is_none() && draws.chance("lasting", 0, 50);
-                let at = Some(TimeSpan::millis(if is_lasting { 0 } else { *at_ms }));
+                let is_lasting = draws.chance("lasting", 0, 15);
+                let at = Some(TimeSpan::millis(if is_lasting { self.first_ms } else { *at_ms }));
                 let step = TimelineStep {
                     duration: (!is_lasting).then(|| self.time("lasts", 2_000, kind.max_duration_ms)),
                     api: Some(traffic.api.into()),
@@ -79,7 +82,9 @@ impl StepDraw<'_> {
             }
             Action::Fault(kind) => match target_of(kind.name) {
                 TargetKind::Client => vec![self.client_fault(kind)],
-                TargetKind::Cluster => vec![Self { waits: false, ..*self }.fault(kind, None)],
+                TargetKind::Cluster => {
+                    vec![Self { waits: false, at_ms: self.first_ms.max(at_ms / 4), ..*self }.fault(kind, None)]
+                }
                 _ if draws.chance("in-turn", 0, 12) => self.in_turn(kind),
                 target => vec![self.fault(kind, Some(self.node(target)))],
             },

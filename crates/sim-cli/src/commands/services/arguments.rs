@@ -110,7 +110,7 @@ pub struct ServiceArgs {
     pub keep_runs: bool,
     /// The service and its arguments. It must connect to $KAFKA_BOOTSTRAP_SERVERS, or to {bootstrap} in an argument.
     /// $GREGOR_RUN_DIR is a new directory in each run, for its state
-    #[arg(last = true, value_name = "COMMAND", conflicts_with_all = ["names", "guided", "mutant", "shard"])]
+    #[arg(last = true, value_name = "COMMAND", conflicts_with_all = ["names", "mutant", "shard"])]
     pub command: Vec<String>,
 }
 

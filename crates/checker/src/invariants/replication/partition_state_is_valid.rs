@@ -1,0 +1,58 @@
+//! Pure. The lists in a partition's metadata fit together (KIP-455, KIP-966, `PartitionChangeBuilder`).
+
+use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use metadata::{image::PartitionImage, record::Record};
+use protocol::ids::{BrokerId, TopicPartition};
+
+/// Checks a partition after each metadata record that changes it.
+pub const INVARIANT: Invariant = Invariant {
+    name: "partition_state_is_valid",
+    description: "9: the leader is in the ISR, and no broker has two roles in a partition, or one without a replica",
+    exempts: ExemptionScope::Nothing,
+    ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
+};
+
+fn check(ledger: &mut Ledger, _: &ObservedEvent<'_>) -> Result<(), String> {
+    let Some((
+        _,
+        Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. },
+        _,
+    )) = &ledger.new_record
+    else {
+        return Ok(());
+    };
+    let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
+    let Some(state) = ledger.image.partition(tp) else { return Ok(()) };
+    defect(state).map_or(Ok(()), |what| Err(format!("{tp}: {what}: {state:?}")))
+}
+
+fn defect(state: &PartitionImage) -> Option<&'static str> {
+    let are_distinct_replicas = |one: &[BrokerId], other: &[BrokerId]| {
+        let all = [one, other].concat();
+        all.iter().enumerate().all(|(at, id)| state.replicas.contains(id) && !all[..at].contains(id))
+    };
+    let rules = [
+        (are_distinct_replicas(&state.replicas, &[]), "a broker has two replicas"),
+        (are_distinct_replicas(&state.isr, &state.elr), "the ISR and the ELR are not distinct replicas"),
+        (
+            are_distinct_replicas(&state.adding_replicas, &state.removing_replicas),
+            "the adding and the removing replicas are not distinct replicas",
+        ),
+        (state.leader.is_none_or(|leader| state.isr.contains(&leader)), "the leader is not in the ISR"),
+        (state.leader.is_none() || state.last_known_elr.is_empty(), "it has both a leader and a last known leader"),
+    ];
+    rules.into_iter().find_map(|(holds, what)| (!holds).then_some(what))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, in_sync};
+
+    #[test]
+    fn check_fails_when_isr_lacks_the_leader_or_has_a_stranger() {
+        let is_valid = |isr: &[i32]| Fixture::new(INVARIANT).cluster().record(in_sync(isr)).verdict.is_ok();
+        assert!(is_valid(&[1, 2]));
+        assert!(!is_valid(&[2, 3]) && !is_valid(&[1, 4]) && !is_valid(&[1, 2, 2]));
+    }
+}
