@@ -20,6 +20,7 @@
 
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
+use crate::event::ReplicaEvent;
 use protocol::ids::Offset;
 use std::sync::Arc;
 use storage::{
@@ -127,7 +128,14 @@ impl Partition {
     /// # Errors
     /// `Changed`, as for [`Self::swap_in`].
     pub fn mark_compacted(&self, compaction: &LogCompaction) -> Result<(), CleanError> {
-        self.replica.lock().log.mark_compacted(compaction)
+        let log = &mut self.replica.lock().log;
+        log.mark_compacted(compaction)?;
+        runtime::observe::emit(|| ReplicaEvent::Compacted {
+            partition: self.id,
+            end: compaction.end(),
+            size: log.size(),
+        });
+        Ok(())
     }
 
     /// Handles a failed compaction. Corruption and disk failures are treated as on a read; other errors of a single

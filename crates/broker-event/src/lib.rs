@@ -262,6 +262,15 @@ pub enum ReplicaEvent {
         /// What the shard did.
         action: OffsetsAction,
     },
+    /// The cleaner finished with a log, whether or not it found anything to remove.
+    Compacted {
+        /// The partition whose log was compacted.
+        partition: TopicPartition,
+        /// The first dirty offset.
+        end: Offset,
+        /// The size of the whole log in bytes.
+        size: u64,
+    },
     /// `buggify!` failed a write of a coordinator or of a transaction.
     ErrorInjected,
     /// This broker stopped serving the replica.
@@ -298,6 +307,7 @@ impl Event for ReplicaEvent {
             Self::CoordinatorLoaded { .. } => "coordinator-loaded",
             Self::GroupsWritten { .. } => "groups-written",
             Self::GroupOffsets { action, .. } => action.kind(),
+            Self::Compacted { .. } => "compacted",
             Self::ErrorInjected => "error-injected",
             Self::Stopped { .. } => "stopped",
         }
@@ -362,6 +372,7 @@ impl Event for ReplicaEvent {
             Self::GroupOffsets { action, .. } => action.digest(into),
             Self::ProduceDelayed { partition, required: offset, .. }
             | Self::ProduceDelayEnded { partition, required: offset }
+            | Self::Compacted { partition, end: offset, .. }
             | Self::Quarantined { partition, from: offset }
             | Self::ReadCommitted { partition, last_stable_offset: offset, .. }
             | Self::OutOfRange { partition, offset, .. } => {

@@ -140,6 +140,7 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::OutOfRange { partition, offset, .. } => {
             notable(partition, format!("rejects offset {offset} as out of range"))
         }
+        ReplicaEvent::Compacted { partition, end, .. } => detail(partition, format!("is clean below offset {end}")),
         ReplicaEvent::ErrorInjected => text(None, false, "injects an error".into()),
         ReplicaEvent::FollowerServed { partition, from, to, .. } => {
             detail(partition, format!("serves offsets {from} to {} as a follower", to.plus(-1)))

@@ -121,6 +121,7 @@ impl AnyEvent<'_> {
                 | ReplicaEvent::Quarantined { partition, .. }
                 | ReplicaEvent::Directory { partition, .. }
                 | ReplicaEvent::CorruptionFound { partition, .. }
+                | ReplicaEvent::Compacted { partition, .. }
                 | ReplicaEvent::CorruptBatch { partition, .. }
                 | ReplicaEvent::CoordinatorLoaded { partition, .. }
                 | ReplicaEvent::GroupsWritten { partition, .. }

@@ -117,6 +117,7 @@ impl Ledger {
             | ReplicaEvent::Acknowledged { .. }
             | ReplicaEvent::Quarantined { .. }
             | ReplicaEvent::CorruptionFound { .. }
+            | ReplicaEvent::Compacted { .. }
             | ReplicaEvent::CorruptBatch { .. }
             | ReplicaEvent::Diverged { .. } => {}
         }

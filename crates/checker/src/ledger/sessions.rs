@@ -61,6 +61,8 @@ pub struct MemberSession {
     pub joining_until: u64,
     /// The broker that last answered its JoinGroup, and when that request was sent.
     pub last_join: Option<(BrokerId, u64)>,
+    /// When it sent the first JoinGroup that no successful SyncGroup has followed.
+    pub unsynced_since: Option<u64>,
     /// The last assignment that a ConsumerGroupHeartbeat response has told it.
     pub assignment: Option<TopicPartitions>,
     /// Whether it has ever given up on a heartbeat, which the coordinator may handle at any later time.
@@ -171,6 +173,9 @@ impl MemberSession {
         }
         if exchange.is(&[api::JOIN_GROUP]) && exchange.response().is_some() {
             self.last_join = Some((exchange.broker, exchange.sent_at));
+            self.unsynced_since.get_or_insert(exchange.sent_at);
+        } else if is_delayed && exchange.response().is_some_and(|response| response.number("error_code") == 0) {
+            self.unsynced_since = None;
         }
         match exchange.response() {
             None => {

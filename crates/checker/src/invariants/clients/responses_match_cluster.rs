@@ -142,4 +142,22 @@ mod tests {
         assert_eq!(leading().exchange(2, topic_metadata(orders().topic_id, 1)).verdict, Ok(()));
         assert!(leading().exchange(2, topic_metadata(orders().topic_id, 3)).verdict.is_err());
     }
+
+    #[test]
+    fn check_fails_when_consumer_is_sent_to_replica_that_is_neither_leader_nor_closer() {
+        use crate::invariants::fixture::messages;
+        use protocol::messages::{FetchRequest, FetchResponse, WireBrokerId, fetch_response};
+        let sent_to = |replica| {
+            let partition =
+                fetch_response::PartitionData::default().with_last_stable_offset(0).with_log_start_offset(0);
+            let topic = fetch_response::FetchableTopicResponse::default().with_topic_id(orders().topic_id.0);
+            let topic = topic.with_partitions(vec![partition.with_preferred_read_replica(WireBrokerId(replica))]);
+            let response = FetchResponse::default().with_responses(vec![topic]);
+            Fixture::new(INVARIANT)
+                .cluster()
+                .exchange(2, messages(13, &FetchRequest::default(), Some(response)))
+                .verdict
+        };
+        assert!(sent_to(1).is_ok() && sent_to(3).is_err());
+    }
 }

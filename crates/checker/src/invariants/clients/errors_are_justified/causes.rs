@@ -249,7 +249,7 @@ impl<'a> ErrorResponse<'a> {
             || group.members.values().any(|member| is_silent(member.spoke_at))
     }
 
-    /// A member stays for at least its shortest timeout after a heartbeat, unless it has partitions to revoke.
+    /// A member stays for at least its shortest timeout after a heartbeat, unless it owes a revocation or a SyncGroup.
     fn may_be_removed(&self) -> bool {
         let ledger = self.ledger;
         let Some((group, id)) = self.entry.group.zip(self.exchange.member()) else { return true };
@@ -265,6 +265,7 @@ impl<'a> ErrorResponse<'a> {
         member.has_left
             || is_rejoining
             || member.is_static
+            || member.unsynced_since.is_some_and(|at| ledger.now >= at + timeout)
             || member.confirmed_at.is_none_or(|at| ledger.now >= at + timeout || leads_since >= at)
             || last.is_some_and(|current| !current.pending_revocation.is_empty())
     }

@@ -70,7 +70,7 @@ pub(super) fn check_leader_hint(ledger: &Ledger, entry: &Entry<'_>) -> Result<()
 }
 
 /// Checks that a broker which serves a partition has the leader epoch of the request (KIP-320) and is in the ISR, and
-/// that a preferred read replica is another member of the ISR, in the consumer's rack (KIP-392).
+/// that a preferred read replica is the leader, or another member of the ISR in the consumer's rack (KIP-392).
 pub(super) fn check_replica(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
     if entry.partition.is_none() || !entry.fields.has("error_code") || exchange.is(&[api::PRODUCE]) {
         return Ok(());
@@ -80,11 +80,11 @@ pub(super) fn check_replica(ledger: &Ledger, exchange: &Exchange, entry: &Entry<
     let replica = preferred.map_or(exchange.broker, |id| BrokerId(id as i32));
     let serves = |image: &Image| {
         let rack = || image.broker(replica)?.rack.as_deref();
-        let is_closer = || replica != exchange.broker && rack() == Some(exchange.request().text("rack_id"));
+        let is_closer = || rack() == Some(exchange.request().text("rack_id"));
         entry.partition_in(image).and_then(|tp| image.partition(tp)).is_some_and(|state| {
             sent.is_none_or(|sent| sent == i64::from(state.leader_epoch.0))
                 && state.isr.contains(&replica)
-                && (preferred.is_none() || is_closer())
+                && (preferred.is_none() || replica != exchange.broker && (state.leader == Some(replica) || is_closer()))
         })
     };
     require(in_some_image(ledger, exchange, serves), || {

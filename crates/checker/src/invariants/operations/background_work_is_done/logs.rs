@@ -1,4 +1,4 @@
-//! Pure. The work that is due on one log. Events show neither sizes nor segments, so each rule uses a bound: a batch has
+//! Pure. The work that is due on one log. Appends show neither sizes nor segments, so each rule uses a bound: a batch has
 //! at least its header, and a segment spans at most `segment.bytes` and `segment.ms`.
 
 use super::{DueWork, nanos, reconnection_time};
@@ -7,13 +7,7 @@ use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
 use crate::ledger::{Replica, SECOND};
 use broker_event::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
-use metadata::{
-    config::{
-        TopicConfig,
-        effective::{ConfigLayers, broker_long},
-    },
-    record::Record,
-};
+use metadata::{config::TopicConfig, record::Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use storage::event::LogEvent;
 
@@ -21,10 +15,18 @@ use storage::event::LogEvent;
 const BATCH_BYTES_MIN: u64 = 61;
 /// The interval at which a broker looks for logs to flush and for a retention check that is due.
 const TICK: u64 = SECOND;
+/// The pause between two rounds of the cleaner.
+const CLEANER_BACKOFF: &str = "log.cleaner.backoff.ms";
 
 /// The logs to which the running brokers have appended since they started.
 #[derive(Default)]
-pub(super) struct OpenLogs(SortedMap<(BrokerId, TopicPartition), OpenLog>);
+pub(super) struct OpenLogs {
+    logs: SortedMap<(BrokerId, TopicPartition), OpenLog>,
+    /// The logs that are moving to another log directory, which pauses their compaction.
+    moving: SortedSet<(BrokerId, TopicPartition)>,
+    /// The highest dynamic value that [`CLEANER_BACKOFF`] has had. The cleaner may still sleep for that long.
+    backoff_ms_max: u64,
+}
 
 #[derive(Default)]
 struct OpenLog {
@@ -34,9 +36,10 @@ struct OpenLog {
     changed_at: u64,
     /// The offset from which the log's segments have been written with this config, in this directory.
     known_from: Offset,
-    is_moving: bool,
-    /// The base offsets of the compacted segments, and the offset at which the last one ends.
-    cleaned: (SortedSet<Offset>, Offset),
+    /// The first dirty offset after the last compaction.
+    first_dirty: Offset,
+    /// The size of the log at that time, in bytes.
+    clean_bytes_max: Option<u64>,
 }
 
 impl OpenLogs {
@@ -44,19 +47,17 @@ impl OpenLogs {
         let broker = observed.broker;
         let reset = |log: &mut OpenLog, tp| {
             let known_from = ledger.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.log_end_offset);
-            *log = OpenLog { changed_at: ledger.now, known_from, is_moving: log.is_moving, ..OpenLog::default() };
+            *log = OpenLog { changed_at: ledger.now, known_from, ..OpenLog::default() };
         };
         match observed.event {
             AnyEvent::Log(LogEvent::Appended { partition, base_offset, .. }) => {
-                self.0
+                self.logs
                     .entry((broker, *partition))
                     .or_insert_with(|| OpenLog { known_from: *base_offset, ..OpenLog::default() });
             }
-            AnyEvent::Log(LogEvent::Cleaned { partition, from, to, .. }) => {
-                if let Some(OpenLog { cleaned: (segments, end), .. }) = self.0.get_mut(&(broker, *partition)) {
-                    segments.retain(|base_offset| !(from..to).contains(&base_offset));
-                    segments.insert(*from);
-                    *end = (*end).max(*to);
+            AnyEvent::Replica(ReplicaEvent::Compacted { partition, end, size }) => {
+                if let Some(log) = self.logs.get_mut(&(broker, *partition)) {
+                    (log.first_dirty, log.clean_bytes_max) = (*end, Some(*size));
                 }
             }
             AnyEvent::Log(
@@ -64,25 +65,34 @@ impl OpenLogs {
                 | LogEvent::Failed { partition, .. }
                 | LogEvent::Truncated { partition, .. },
             )
-            | AnyEvent::Replica(ReplicaEvent::Stopped { partition }) => drop(self.0.remove(&(broker, *partition))),
+            | AnyEvent::Replica(ReplicaEvent::Stopped { partition }) => drop(self.logs.remove(&(broker, *partition))),
             AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => {
-                if let Some(log) = self.0.get_mut(&(broker, *partition)) {
-                    log.is_moving = *action == DirectoryAction::MoveStarted;
+                match action {
+                    DirectoryAction::MoveStarted => drop(self.moving.insert((broker, *partition))),
+                    DirectoryAction::Moved | DirectoryAction::MoveCancelled => {
+                        drop(self.moving.remove(&(broker, *partition)))
+                    }
+                    _ => {}
+                }
+                if let Some(log) = self.logs.get_mut(&(broker, *partition)) {
                     reset(log, *partition);
                 }
             }
             AnyEvent::Replica(event) if may_configure(event) => {
-                self.0.iter_mut().filter(|((id, _), _)| *id == broker).for_each(|((_, tp), log)| reset(log, *tp));
+                let backoffs =
+                    ledger.image.configs.iter().filter_map(|(_, it)| it.get(CLEANER_BACKOFF)?.parse::<u64>().ok());
+                self.backoff_ms_max = backoffs.fold(self.backoff_ms_max, u64::max);
+                self.logs.iter_mut().filter(|((id, _), _)| *id == broker).for_each(|((_, tp), log)| reset(log, *tp));
             }
             AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
-                self.0.retain(|(id, _), _| id.0 != *broker);
+                self.logs.retain(|(id, _), _| id.0 != *broker);
             }
             _ => {}
         }
     }
 
     pub(super) fn list(&mut self, ledger: &Ledger, due: &mut DueWork) {
-        for (&(broker, tp), log) in &mut self.0 {
+        for (&(broker, tp), log) in &mut self.logs {
             let Some((replica, properties)) = ledger.replica(broker, tp).zip(ledger.node_properties.get(&broker))
             else {
                 continue;
@@ -129,13 +139,12 @@ impl OpenLogs {
             }
             if let Some(lag) = log.compaction_lag(ledger, tp, replica, &config)
                 && properties.boolean("log.cleaner.enable")
+                && !self.moving.contains(&(broker, tp))
                 // A log that the cleaner once failed to read stays uncleanable.
                 && ledger.health.undisturbed_since(&[broker]) == 0
             {
-                let layers = ConfigLayers::for_broker(&ledger.image, properties, Some(broker));
-                let backoff = broker_long(&layers, "log.cleaner.backoff.ms").unsigned_abs();
-                let backoff = nanos(backoff.max(properties.unsigned("log.cleaner.backoff.ms")));
-                add("compacted its log", log.cleaned.1, 0, lag + 2 * backoff);
+                let backoff = nanos(self.backoff_ms_max.max(properties.unsigned(CLEANER_BACKOFF)));
+                add("compacted its log", log.first_dirty, 0, lag + 2 * backoff);
             }
             log.config = Some(config);
         }
@@ -151,15 +160,15 @@ impl OpenLog {
         replica: &Replica,
         config: &TopicConfig,
     ) -> Option<u64> {
-        if !config.cleanup_policy.compact || self.is_moving || ledger.has_service() || ledger.has_loss(tp) {
+        if !config.cleanup_policy.compact || ledger.has_service() || ledger.has_loss(tp) {
             return None;
         }
-        let from = self.cleaned.1.max(self.known_from).max(replica.log_start_offset);
+        let from = self.first_dirty.max(self.known_from).max(replica.log_start_offset);
         let stable = ledger.committed.get(&tp)?.transactions.last_stable_offset(replica.high_watermark);
         let dirty = bytes_min(ledger, tp, replica, from, stable).checked_sub(config.segment_bytes + 1)? + 1;
-        let clean = self.cleaned.0.len() as u64 * config.segment_bytes;
-        let knows_clean = self.known_from == Offset::ZERO;
-        let is_dirty = knows_clean && dirty as f64 / (clean + dirty) as f64 > config.min_cleanable_dirty_ratio;
+        let clean = self.clean_bytes_max.or((self.known_from == Offset::ZERO).then_some(0));
+        let is_dirty =
+            clean.is_some_and(|clean| dirty as f64 / (clean + dirty) as f64 > config.min_cleanable_dirty_ratio);
         Some(nanos(if is_dirty { config.min_compaction_lag_ms } else { config.max_compaction_lag_ms }))
     }
 }
