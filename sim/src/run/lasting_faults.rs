@@ -40,7 +40,7 @@ impl Runner {
         let (election, detection) = self.cluster.ledger().health.detection_times();
         // Clients with one transactional id may fence each other for ever.
         let has_rivals = self.scenario.workloads.iter().any(|load| load.transactions.shares_id);
-        let (mut healed_at, mut written) = (now_ns(), None);
+        let (mut healed_at, mut all_unfenced_at, mut written) = (now_ns(), 0, None);
         while !self.has_violation() {
             self.cluster.reap_exited();
             let lasting = self.lasting_faults(kept);
@@ -61,14 +61,21 @@ impl Runner {
                 written = Some(self.begin_progress_check());
             }
             let fenced = lasting.healthy_brokers.iter().find(|id| !self.cluster.ledger().image.is_active(**id));
-let stalled = match (&written, fenced) {
-(Some(_), Some(id)) => format!("broker {id} reaches the active controller, but stays fenced"),
+            if fenced.is_none() || is_healing {
+                all_unfenced_at = now_ns();
+            }
+            let stalled = match (&written, fenced) {
+                (Some(_), Some(id)) => format!("broker {id} reaches the active controller, but stays fenced"),
                 (Some(written), None) => self
                     .stalled_client(running, written)
                     .or_else(|| self.stalled_transaction(running).filter(|_| !has_rivals))?,
                 (None, _) => "no controller stays active".to_owned(),
             };
-            if now_ns() > healed_at + election + detection + PROGRESS_TIMEOUT_NS + self.allowance_ns() {
+            // A broker has to find the controller, and after a restart to wait for the end of its last session.
+            let of_brokers = all_unfenced_at.max(healed_at).max(active_since) + self.cluster.ledger().slack();
+            // A client may first wait for a silent broker until its request times out.
+            let of_clients = healed_at + 2 * PROGRESS_TIMEOUT_NS + self.allowance_ns();
+            if now_ns() > of_brokers.min(of_clients) + election + detection {
                 return Some(stalled);
             }
             sleep_until_ns(now_ns() + TICK_NS).await;

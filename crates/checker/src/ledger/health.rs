@@ -398,8 +398,8 @@ impl Ledger {
         self.writable_since(tp).max(self.health.undisturbed_since(isr)).max(self.waits_for_joining_until(tp))
     }
 
-    /// Returns the time until which a disturbed follower outside the ISR may hold back the high watermark. A leader waits
-    /// for an unfenced follower that has recently caught up (`Partition.shouldWaitForReplicaToJoinIsr`).
+    /// Returns the time until which a disturbed or throttled follower outside the ISR may hold back the high watermark.
+    /// A leader waits for an unfenced one that has recently caught up (`Partition.shouldWaitForReplicaToJoinIsr`).
     fn waits_for_joining_until(&self, tp: TopicPartition) -> u64 {
         let Some((state, leader)) = self.image.partition(tp).and_then(|state| Some((state, state.leader?))) else {
             return 0;
@@ -409,7 +409,9 @@ impl Ledger {
             // It may have been in the ISR until the last change, and the fetches of an idle member have no events.
             let changed_at = self.health.changed_at.get(&tp).unwrap_or(&0);
             let recent_until = caught_up_at.max(changed_at) + self.health.replica_lag_max;
-            Some(recent_until.min(self.health.undisturbed_since(&[leader, *id])))
+            let slowed_until =
+                if self.is_throttled() { NEVER } else { self.health.undisturbed_since(&[leader, *id]) };
+            Some(recent_until.min(slowed_until))
         };
         let joining = state.replicas.iter().filter(|id| !state.isr.contains(id) && self.image.is_active(**id));
         joining.filter_map(until).max().unwrap_or(0)

@@ -48,7 +48,7 @@ pub enum OperationKind {
     Finalize,
 }
 
-/// Returns between one and six actions that suit a scenario.
+/// Returns the few actions that suit a scenario.
 pub fn choose(draws: &KeyedRng, scenario: &Scenario) -> Vec<Action> {
     let is_faultless = draws.chance("faultless", 0, FAULTLESS_PERCENT);
     let operations = if is_faultless { 3 } else { draws.weighted("operations", &[(4, 0), (4, 1), (2, 2)]) };
@@ -69,6 +69,9 @@ pub fn choose(draws: &KeyedRng, scenario: &Scenario) -> Vec<Action> {
     let failover =
         faults::find(draws.pick::<&str>("failover", 0, &FAILOVERS)).filter(|_| draws.chance("fails-over", 0, 75));
     actions.extend(failover.map(Action::Fault));
+    // A node that is only partly cut off is the hardest one for the others to do without.
+    let cuts = ["partition", "one-way-cut"].into_iter().filter(|_| scenario.lasting_faults);
+    actions.extend(cuts.filter_map(faults::find).map(Action::Fault));
     actions
 }
 
@@ -96,7 +99,6 @@ fn fault_weight(name: &str, scenario: &Scenario) -> u64 {
         _ if name.contains("directory") => (10, cluster.log_directories > 1),
         (_, TargetKind::Messages) => (if has_coordinator { 20 } else { 10 }, true),
         (_, TargetKind::Client) => (if has_coordinator { 10 } else { 1 }, true),
-        ("partition" | "one-way-cut", _) if scenario.lasting_faults => (40, true),
         ("partition" | "corrupt-files" | "clock-jump", _) => (6, true),
         _ if FAILOVERS.contains(&name) => (4, true),
         _ => (2, true),

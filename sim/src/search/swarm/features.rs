@@ -15,8 +15,7 @@ type Feature = fn(&KeyedRng, &mut Scenario);
 const FEATURES: &[(&str, u64, Feature)] = &[
     ("long", 2, long),
     ("batches", 15, |draws, it| it.workloads[0].properties.set("linger.ms", draws.between("linger", 0, 100, 500))),
-    ("lasting-faults", 20, lasting_faults),
-    ("unequal-links", 60, unequal_links),
+    ("unequal-links", 75, unequal_links),
     ("silence", 20, |draws, it| it.workloads[0].silence = TimeSpan::millis(draws.log_between("ms", 0, 1_000, 10_000))),
     ("weak-producer", 30, weak_producer),
     ("consume", 30, |_, it| _ = add_client(it, Consume, ORDERS)),
@@ -35,6 +34,7 @@ const FEATURES: &[(&str, u64, Feature)] = &[
     ("follower-fetching", 12, follower_fetching),
     ("secured", 8, secured),
     ("unclean-elections", 5, |_, it| it.topics[0].properties.set("unclean.leader.election.enable", true)),
+    ("lasting-faults", 20, lasting_faults),
     ("inherited-min-isr", 4, inherited_min_isr),
     ("dynamic-quorum", 25, |_, it| it.cluster.dynamic_quorum = true),
     ("old-metadata-version", 4, |_, it| it.cluster.properties.set(VERSION_LIMIT, METADATA_VERSION_RANGE.min)),
@@ -91,6 +91,9 @@ fn lasting_faults(_: &KeyedRng, scenario: &mut Scenario) {
     scenario.lasting_faults = true;
     scenario.cluster.controllers = scenario.cluster.controllers.max(3);
     scenario.cluster.combined &= scenario.cluster.brokers >= 3;
+    // With the default, the run would spend 30 seconds on a fetch from a silent broker.
+    let consumers = scenario.workloads.iter_mut().filter(|load| matches!(load.kind, Consume | Group));
+    consumers.for_each(|load| load.properties.set("request.timeout.ms", 4_000));
 }
 
 /// Makes most of the network's delay a constant of each link, so that the same node always responds first.
