@@ -238,7 +238,7 @@ pub async fn for_each_result(
         if running.is_empty() {
             break;
         }
-        time::sleep(Duration::from_millis(2)).await;
+        time::sleep(running.iter().map(RunningJob::poll_interval).min().unwrap_or_default()).await;
         for at in (0..running.len()).rev() {
             if !running[at].has_exited() {
                 continue;
@@ -287,9 +287,7 @@ pub async fn rerun(job: &SimJob, options: ProcessOptions<'_>) -> std::io::Result
     let scratch = ReportDir::new()?;
     let mut running = start(job, 0, options, &scratch)?;
     while !running.has_exited() {
-        // Many runs with a service wait at once, and each wakeup costs CPU time.
-        time::sleep((running.started_at.elapsed() / 50).clamp(Duration::from_millis(2), Duration::from_millis(100)))
-            .await;
+        time::sleep(running.poll_interval()).await;
     }
     Ok(running.outcome(&scratch.disk))
 }
@@ -331,6 +329,11 @@ pub async fn find_divergence(job: &SimJob, canary: Option<&str>) -> std::io::Res
 }
 
 impl RunningJob {
+    /// Returns how long to wait before the next look at the process. Each wakeup costs CPU time.
+    fn poll_interval(&self) -> Duration {
+        (self.started_at.elapsed() / 50).clamp(Duration::from_millis(8), Duration::from_millis(100))
+    }
+
     fn has_exited(&mut self) -> bool {
         let is_running = matches!(self.child.try_wait(), Ok(None));
         if is_running && self.started_at.elapsed() > Duration::from_secs(RUN_SECONDS_MAX) {

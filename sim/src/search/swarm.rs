@@ -37,6 +37,25 @@ const RECORD_BYTES: u64 = 90;
 /// The topic that every generated scenario has.
 const ORDERS: &str = "orders";
 
+/// The part of the cluster that a seed is mostly about. Its features and its faults are likely together, where the
+/// probabilities of independent draws would multiply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Focus {
+    Replication,
+    Storage,
+    Quorum,
+    Groups,
+    Transactions,
+}
+
+impl Focus {
+    fn of(scenario: &Scenario) -> Self {
+        use Focus::*;
+        let draws = KeyedRng { seed: scenario.seeds_or_default()[0] };
+        draws.weighted("focus", &[(6, Replication), (6, Storage), (3, Quorum), (6, Groups), (4, Transactions)])
+    }
+}
+
 /// Returns the scenario for a seed.
 pub fn scenario(seed: u64) -> Scenario {
     let draws = &KeyedRng { seed };

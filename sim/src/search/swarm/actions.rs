@@ -4,7 +4,7 @@
 //! more, so that the two probabilities do not multiply.
 
 use super::{
-    KeyedRng, configs,
+    Focus, KeyedRng, configs,
     features::records_per_s,
     senders::{self, Traffic},
     transactions::INITIAL_VERSION,
@@ -19,6 +19,9 @@ use scenario::{AdminOperation, Budget, Scenario, VERSION_LIMIT, fault::TargetKin
 pub const FAILOVERS: [&str; 5] = ["kill", "power-loss", "pause", "restart", "isolate"];
 /// The percentage of timelines that have only operations, so that nothing excuses an error.
 const FAULTLESS_PERCENT: u64 = 8;
+
+/// How much more a fault weighs if it concerns the focus of its seed.
+const FOCUS_FACTOR: u64 = 4;
 
 /// A kind of step.
 #[derive(Clone)]
@@ -51,7 +54,7 @@ pub enum OperationKind {
 /// Returns the few actions that suit a scenario.
 pub fn choose(draws: &KeyedRng, scenario: &Scenario) -> Vec<Action> {
     let is_faultless = draws.chance("faultless", 0, FAULTLESS_PERCENT);
-    let operations = if is_faultless { 3 } else { draws.weighted("operations", &[(4, 0), (4, 1), (2, 2)]) };
+    let operations = if is_faultless { 3 } else { draws.weighted("operations", &[(3, 0), (4, 1), (3, 2)]) };
     let operation =
         |nth| Action::Operation(draws.fork("operation", nth).weighted("kind", &operation_weights(scenario)));
     let mut actions: Vec<Action> = (0..operations).map(operation).collect();
@@ -91,19 +94,32 @@ fn fault_weight(name: &str, scenario: &Scenario) -> u64 {
         // A restore undoes changes to ACLs and topics, and may delete `__transaction_state`.
         ("restore-quorum", _) => {
             let has_operator = scenario.workloads.iter().any(|load| load.kind.is_operator());
-            (3, !is_old && !has_operator && !scenario.has_transactions() && scenario.timeline.is_empty())
+            (6, !is_old && !has_operator && !scenario.has_transactions() && scenario.timeline.is_empty())
         }
         ("voters-changed", _) => (4, !is_old && !cluster.dynamic_quorum && cluster.controllers > 1),
         (_, TargetKind::Controller) => (6, !is_old && cluster.controllers > 1),
         ("heartbeat-cut" | "data-cut" | "control-delay", _) => (5, !cluster.combined),
-        _ if name.contains("directory") => (10, cluster.log_directories > 1),
-        (_, TargetKind::Messages) => (if has_coordinator { 20 } else { 10 }, true),
-        (_, TargetKind::Client) => (if has_coordinator { 10 } else { 1 }, true),
-        ("partition" | "corrupt-files" | "clock-jump", _) => (6, true),
+        _ if name.contains("directory") => (6, cluster.log_directories > 1),
+        (_, TargetKind::Messages) => (8, true),
+        (_, TargetKind::Client) => (if has_coordinator { 4 } else { 1 }, true),
+        ("partition" | "corrupt-files" | "bit-flip" | "lost-files" | "clock-jump", _) => (6, true),
         _ if FAILOVERS.contains(&name) => (4, true),
         _ => (2, true),
     };
-    weight * u64::from(is_possible)
+    weight * u64::from(is_possible) * if is_in_focus(name, Focus::of(scenario)) { FOCUS_FACTOR } else { 1 }
+}
+
+fn is_in_focus(name: &str, focus: Focus) -> bool {
+    let target = target_of(name);
+    let is_of_storage = ["disk", "directory", "flip", "files", "write", "sync"].iter().any(|word| name.contains(word));
+    match focus {
+        Focus::Replication => {
+            matches!(target, TargetKind::Node | TargetKind::Broker | TargetKind::Messages) && !is_of_storage
+        }
+        Focus::Storage => is_of_storage && target != TargetKind::Controller,
+        Focus::Quorum => matches!(target, TargetKind::Controller | TargetKind::Cluster),
+        Focus::Groups | Focus::Transactions => matches!(target, TargetKind::Client | TargetKind::Messages),
+    }
 }
 
 fn operation_weights(scenario: &Scenario) -> Vec<(u64, OperationKind)> {

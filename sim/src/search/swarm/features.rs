@@ -1,7 +1,10 @@
 //! Pure. The features that a generated scenario may have: further clients, and settings that enable a part of the
 //! brokers. Each is off in most seeds, and takes values that are extreme enough to matter within seconds.
 
-use super::{KeyedRng, ORDERS, RECORD_BYTES, millis, transactions};
+use super::{
+    Focus::{self, *},
+    KeyedRng, ORDERS, RECORD_BYTES, millis, transactions,
+};
 use metadata::image::METADATA_VERSION_RANGE;
 use scenario::{
     DeliverySemantics, OPEN_PROPERTY, PropertyMap, Scenario, TimeSpan, TopicSpec, VERSION_LIMIT, Workload,
@@ -11,41 +14,53 @@ use scenario::{
 /// Changes a scenario, with draws of its own.
 type Feature = fn(&KeyedRng, &mut Scenario);
 
-/// The name of each feature, and the percentage of seeds that have it. A feature sees those above it.
-const FEATURES: &[(&str, u64, Feature)] = &[
-    ("long", 2, long),
-    ("batches", 15, |draws, it| it.workloads[0].properties.set("linger.ms", draws.between("linger", 0, 100, 500))),
-    ("unequal-links", 75, unequal_links),
-    ("silence", 20, |draws, it| it.workloads[0].silence = TimeSpan::millis(draws.log_between("ms", 0, 1_000, 10_000))),
-    ("weak-producer", 30, weak_producer),
-    ("consume", 30, |_, it| _ = add_client(it, Consume, ORDERS)),
-    ("reread", 8, |_, it| _ = add_client(it, Reread, ORDERS)),
-    ("raw", 4, raw),
-    ("group", 28, |draws, it| group(draws, it, ORDERS)),
-    ("recreate", 10, recreate),
-    ("transactions", 24, transactions::add),
-    ("commit", 8, commit),
-    ("inspect", 15, |_, it| add_client(it, Inspect, ORDERS).rate_per_s = 4),
-    ("minimal", 15, |_, it| add_client(it, Minimal, ORDERS).clients = 2),
-    ("compaction", 20, compaction),
-    ("retention", 12, retention),
-    ("flush", 5, flush),
-    ("log-directories", 20, log_directories),
-    ("follower-fetching", 12, follower_fetching),
-    ("secured", 8, secured),
-    ("unclean-elections", 5, |_, it| it.topics[0].properties.set("unclean.leader.election.enable", true)),
-    ("lasting-faults", 20, lasting_faults),
-    ("inherited-min-isr", 4, inherited_min_isr),
-    ("dynamic-quorum", 25, |_, it| it.cluster.dynamic_quorum = true),
-    ("old-metadata-version", 4, |_, it| it.cluster.properties.set(VERSION_LIMIT, METADATA_VERSION_RANGE.min)),
-    ("small-fetches", 50, small_fetches),
+/// The name of each feature, the percentage of seeds that have it, and the focus with which another percentage has it.
+/// A feature sees those above it.
+const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
+    ("long", 2, (Groups, 3), long),
+    ("batches", 10, (Storage, 25), |draws, it| {
+        it.workloads[0].properties.set("linger.ms", draws.between("linger", 0, 100, 500))
+    }),
+    ("unequal-links", 65, (Quorum, 80), unequal_links),
+    ("silence", 15, (Replication, 25), |draws, it| {
+        it.workloads[0].silence = TimeSpan::millis(draws.log_between("ms", 0, 1_000, 10_000))
+    }),
+    ("weak-producer", 15, (Replication, 55), weak_producer),
+    ("consume", 15, (Replication, 40), |_, it| _ = add_client(it, Consume, ORDERS)),
+    ("reread", 3, (Storage, 30), |_, it| _ = add_client(it, Reread, ORDERS)),
+    ("raw", 2, (Replication, 6), raw),
+    ("group", 5, (Groups, 100), |draws, it| group(draws, it, ORDERS)),
+    ("recreate", 5, (Groups, 20), recreate),
+    ("transactions", 4, (Transactions, 100), transactions::add),
+    ("commit", 5, (Groups, 12), commit),
+    ("inspect", 12, (Groups, 25), |_, it| add_client(it, Inspect, ORDERS).rate_per_s = 4),
+    ("minimal", 12, (Groups, 25), |_, it| add_client(it, Minimal, ORDERS).clients = 2),
+    ("small-segments", 20, (Storage, 90), |_, it| it.topics[0].properties.set("segment.bytes", 768)),
+    ("compaction", 10, (Storage, 55), compaction),
+    ("retention", 6, (Storage, 35), retention),
+    ("flush", 4, (Storage, 8), flush),
+    ("log-directories", 6, (Storage, 55), log_directories),
+    ("follower-fetching", 6, (Replication, 25), follower_fetching),
+    ("secured", 6, (Quorum, 10), secured),
+    ("unclean-elections", 2, (Replication, 12), |_, it| {
+        it.topics[0].properties.set("unclean.leader.election.enable", true)
+    }),
+    ("inherited-min-isr", 1, (Replication, 10), inherited_min_isr),
+    ("dynamic-quorum", 20, (Quorum, 40), |_, it| it.cluster.dynamic_quorum = true),
+    ("old-metadata-version", 1, (Quorum, 15), |_, it| {
+        it.cluster.properties.set(VERSION_LIMIT, METADATA_VERSION_RANGE.min)
+    }),
+    ("lasting-faults", 10, (Quorum, 60), lasting_faults),
+    ("small-fetches", 40, (Replication, 60), small_fetches),
 ];
 
 /// Adds the features that the seed draws, and names them in the title.
 pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
-    for (name, _, feature) in FEATURES.iter().filter(|(name, percent, _)| draws.chance(name, 0, *percent)) {
-        feature(&draws.fork(name, 1), scenario);
-        scenario.title += &format!(", {name}");
+    for (name, percent, (focus, in_focus), feature) in FEATURES {
+        if draws.chance(name, 0, if Focus::of(scenario) == *focus { *in_focus } else { *percent }) {
+            feature(&draws.fork(name, 1), scenario);
+            scenario.title += &format!(", {name}");
+        }
     }
 }
 

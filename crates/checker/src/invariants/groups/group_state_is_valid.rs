@@ -85,6 +85,8 @@ impl<'a> LoggedGroup<'a> {
     fn defect(&self, old: &Self) -> Option<&'static str> {
         let Self { classic, epoch, target_epoch, members, targets, assignments, .. } = self;
         let has_leader = |it: &ClassicGroupValue| it.members.iter().any(|one| it.leader.as_ref() == Some(&one.member));
+        // Its record has no leader, which tells the next coordinator that the group must rebalance.
+        let is_downgrade = !old.members.is_empty();
         let subscriptions = |group: &Self| -> SortedMap<&'a str, _> {
             let named = group.members.iter().filter(|(_, it)| !it.topics.is_empty());
             named.map(|(id, &it)| (it.instance.as_deref().unwrap_or(id), &it.topics)).collect()
@@ -96,7 +98,10 @@ impl<'a> LoggedGroup<'a> {
         let is_revoking = |it: &CurrentAssignmentValue| it.state == MemberState::UnrevokedPartitions;
         first_broken([
             (classic.is_none() || epoch.is_none(), "it is both a classic and a consumer group"),
-            (classic.is_none_or(|it| it.members.is_empty() || has_leader(it)), "its leader is no member"),
+            (
+                classic.is_none_or(|it| it.members.is_empty() || has_leader(it) || is_downgrade),
+                "its leader is no member",
+            ),
             (members.keys().eq(assignments.keys()), "its members are not those that have an assignment"),
             (targets.keys().all(|id| members.contains_key(id)), "a target assignment has no member"),
             (are_distinct(members.values().filter_map(|it| it.instance.as_ref())), "two members have one instance id"),
