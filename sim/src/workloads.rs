@@ -550,8 +550,16 @@ fn to_drain(scenario: &Scenario, partitions_of: impl Fn(&TopicSpec) -> i32) -> (
     let topics = &scenario.topics;
     let is_limit = |key: &String| key.starts_with("log.retention.") && key != "log.retention.check.interval.ms";
     let is_inherited = scenario.cluster.property_names().iter().any(is_limit);
-    let has_retention =
-        |topic: &&TopicSpec| is_inherited || topic.properties.keys().any(|key| key.starts_with("retention."));
+    let has_retention = |topic: &&TopicSpec| {
+        let operations =
+            scenario.timeline.iter().filter_map(|step| AdminOperation::parse(step.operation.as_ref()?).ok());
+        let later = operations.flat_map(|operation| match operation {
+            AdminOperation::Set(name, configs) if name == topic.name => configs,
+            _ => Vec::new(),
+        });
+        let mut keys = later.map(|(key, _)| key).chain(topic.properties.keys().cloned());
+        is_inherited || keys.any(|key| key.starts_with("retention."))
+    };
     let names = topics.iter().filter(has_retention).map(|topic| topic.name.clone()).collect();
     let of_topic = |topic: &TopicSpec| {
         let count = partitions_of(topic);

@@ -1,9 +1,9 @@
-//! Pure. A coordinator rejects an identity that it has replaced: the id of a member that has left, an earlier generation
+//! Pure. A coordinator rejects an identity that it has replaced: the id of a former member, an earlier generation
 //! or member epoch, or an earlier producer epoch. A careful client never sends one, so the `minimal` workload does.
 //!
 //! A response can be lost, so a ConsumerGroupHeartbeat may have the previous member epoch, and the request that has
-//! bumped a producer epoch may be repeated. `responses_match_cluster` checks leader epochs, and `commits_are_fenced` the
-//! commits of a consumer group's members, which depend on their partitions.
+//! bumped a producer epoch may be repeated. `responses_match_cluster` checks leader epochs, and `commits_are_fenced`
+//! the commits of a consumer group's members, which depend on their partitions.
 
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};

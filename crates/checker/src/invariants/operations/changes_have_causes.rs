@@ -30,8 +30,8 @@ use scenario::AdminOperation;
 /// Detects changes of the cluster that nothing has asked for.
 pub const INVARIANT: Invariant = Invariant {
     name: "changes_have_causes",
-    description: "152: nothing is reconfigured, fenced, removed, aborted or duplicated without a request, a timeout or a \
-                  fault",
+    description: "152: nothing is reconfigured, fenced, removed, aborted or duplicated without a request, a timeout or \
+                  a fault",
     ..Invariant::stateful::<ChangesHaveCauses>(&[
         EventKind::Replica,
         EventKind::Fetch,

@@ -1,5 +1,5 @@
 //! Pure. The postconditions of admin requests. At some time between a request and its response, the committed metadata
-//! has had the effect of a success, or the reason for a refusal. In an undisturbed cluster, no such request times out.
+//! has had the effect of a success, or the reason for a refusal. In an undisturbed cluster, no such request waits long.
 //!
 //! `changes_have_causes` checks that an effect lasts, and `deletion_is_allowed` that replicas apply DeleteRecords.
 
@@ -19,7 +19,7 @@ use protocol::{
     tree::Struct,
 };
 
-/// Detects admin requests that time out, are refused or have no effect, all without a reason.
+/// Detects admin requests that wait, are refused or have no effect, all without a reason.
 pub const INVARIANT: Invariant = Invariant {
     name: "operations_take_effect",
     description: "150: an admin request gets a response, is refused only for a reason, and is in effect if it succeeds",
@@ -63,9 +63,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 }
 
 fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
-    let has_timed_out = *exchange.stage() == RequestStage::TimedOut
-        || exchange.answers().iter().any(|entry| entry.error() == E::RequestTimedOut);
-    if !has_timed_out || ledger.health.has_had_quotas || ledger.has_heavy_load {
+    if *exchange.stage() == RequestStage::Sent || ledger.health.has_had_quotas || ledger.has_heavy_load {
         return Ok(());
     }
     let mut since = ledger.deciding_since(&[], BrokerId(-1)).max(ledger.health.all_undisturbed_since());
@@ -81,7 +79,7 @@ fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
         }
     }
     let late = overdue(ledger, since.max(exchange.sent_at), SECOND);
-    late.map_or(Ok(()), |late| Err(format!("{exchange} has timed out after waiting {late}")))
+    late.map_or(Ok(()), |late| Err(format!("{exchange} has waited {late}")))
 }
 
 fn check_deletion(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {

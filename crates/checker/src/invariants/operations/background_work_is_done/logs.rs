@@ -1,4 +1,4 @@
-//! Pure. The work that is due on one log. Appends show neither sizes nor segments, so each rule uses a bound: a batch has
+//! Pure. The work that is due on one log. Appends show no sizes or segments, so each rule uses a bound: a batch has
 //! at least its header, and a segment spans at most `segment.bytes` and `segment.ms`.
 
 use super::{DueWork, nanos, reconnection_time};
@@ -68,9 +68,9 @@ impl OpenLogs {
             | AnyEvent::Replica(ReplicaEvent::Stopped { partition }) => drop(self.logs.remove(&(broker, *partition))),
             AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => {
                 match action {
-                    DirectoryAction::MoveStarted => drop(self.moving.insert((broker, *partition))),
+                    DirectoryAction::MoveStarted => _ = self.moving.insert((broker, *partition)),
                     DirectoryAction::Moved | DirectoryAction::MoveCancelled => {
-                        drop(self.moving.remove(&(broker, *partition)))
+                        self.moving.remove(&(broker, *partition));
                     }
                     _ => {}
                 }
