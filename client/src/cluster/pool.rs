@@ -24,6 +24,8 @@ pub enum ConnectionPurpose {
 /// The lifetime in milliseconds after which a connection counts as stable: its loss then resets the backoff instead of
 /// increasing it.
 const STABLE_AFTER_MS: u64 = 1000;
+/// How long a broker counts as failing. Only a new attempt can show that it is back.
+const FAILING_FOR_MS: u64 = 10_000;
 
 /// Identifies one connection attempt, so that the result of a stale attempt is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +37,8 @@ struct Slot<C> {
     state: State<C>,
     /// The number of consecutive attempts that failed or whose connection was short-lived.
     failures: u32,
+    /// When the last attempt or connection ended.
+    failed_at: Option<MonotonicMillis>,
 }
 
 #[derive(Debug)]
@@ -81,9 +85,10 @@ impl<C: Clone> ConnectionPool<C> {
             endpoint: endpoint.to_owned(),
             state: State::Idle,
             failures: 0,
+            failed_at: None,
         });
         if slot.endpoint != endpoint {
-            *slot = Slot { endpoint: endpoint.to_owned(), state: State::Idle, failures: 0 };
+            *slot = Slot { endpoint: endpoint.to_owned(), state: State::Idle, failures: 0, failed_at: None };
         }
         match &slot.state {
             State::Open { connection, .. } => PoolLookup::Open(connection.clone()),
@@ -133,6 +138,7 @@ impl<C: Clone> ConnectionPool<C> {
         if current != attempt {
             return None;
         }
+        slot.failed_at = Some(now);
         slot.failures = if was_stable { 1 } else { slot.failures.saturating_add(1) };
         match std::mem::replace(&mut slot.state, State::Idle) {
             State::Open { connection, .. } => Some(connection),
@@ -140,11 +146,11 @@ impl<C: Clone> ConnectionPool<C> {
         }
     }
 
-    /// Returns whether the last connection or attempt to `broker` for `purpose` failed and none is open now.
-    pub(super) fn is_failing(&self, broker: BrokerId, purpose: ConnectionPurpose) -> bool {
-        self.slots
-            .get(&(broker, purpose))
-            .is_some_and(|slot| slot.failures > 0 && !matches!(slot.state, State::Open { .. }))
+    /// Returns whether the last connection or attempt to `broker` for `purpose` failed recently and none is open now.
+    pub(super) fn is_failing(&self, broker: BrokerId, purpose: ConnectionPurpose, now: MonotonicMillis) -> bool {
+        self.slots.get(&(broker, purpose)).is_some_and(|slot| {
+            slot.failed_at.is_some_and(|at| now.since(at) < FAILING_FOR_MS) && !matches!(slot.state, State::Open { .. })
+        })
     }
 
     /// Empties the pool. Returns the open connections, which must be dropped outside any lock.

@@ -108,7 +108,8 @@ fn candidates(shared: &Shared, rotation: usize) -> VecDeque<Candidate> {
     let known: Vec<BrokerId> = state.view.brokers().keys().copied().collect();
     let from = rotation.checked_rem(known.len()).unwrap_or(0);
     let mut rotated: Vec<BrokerId> = known.iter().cycle().skip(from).take(known.len()).copied().collect();
-    rotated.sort_by_key(|broker| state.pool.is_failing(*broker, ConnectionPurpose::General));
+    let now = crate::now();
+    rotated.sort_by_key(|broker| state.pool.is_failing(*broker, ConnectionPurpose::General, now));
     let brokers = rotated.into_iter().map(Candidate::Broker);
     let listed = &shared.options.bootstrap;
     let from = rotation.checked_rem(listed.len()).unwrap_or(0);

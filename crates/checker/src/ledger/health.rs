@@ -203,7 +203,17 @@ impl Health {
             |it: &Disturbance| it.until == NEVER && (it.kind != "pause" || !of_node().any(|other| may_end(it, other)));
         let silences = of_node().filter(|it| lasts(it) && SILENCING.contains(&it.kind) && is_alone(it));
         let began_at = silences.map(|it| it.began_at).min().unwrap_or(NEVER);
-        of_node().filter(|it| it.began_at < began_at).map(|it| it.until).fold(began_at, u64::max)
+        // A faulty link to a controller may still deliver what the node has sent before.
+        let delays = |it: &&Disturbance| {
+            it.affects(&[node])
+                || it.impairs.hosts().contains(&node.0) && self.voters.iter().any(|id| it.affects(&[node, *id]))
+        };
+        self.disturbances
+            .iter()
+            .filter(|it| it.began_at < began_at)
+            .filter(delays)
+            .map(|it| it.until)
+            .fold(began_at, u64::max)
     }
 
     /// Returns the high watermark that a replica had last set as a leader before the time `at`.
@@ -409,8 +419,7 @@ impl Ledger {
             // It may have been in the ISR until the last change, and the fetches of an idle member have no events.
             let changed_at = self.health.changed_at.get(&tp).unwrap_or(&0);
             let recent_until = caught_up_at.max(changed_at) + self.health.replica_lag_max;
-            let slowed_until =
-                if self.is_throttled() { NEVER } else { self.health.undisturbed_since(&[leader, *id]) };
+            let slowed_until = if self.is_throttled() { NEVER } else { self.health.undisturbed_since(&[leader, *id]) };
             Some(recent_until.min(slowed_until))
         };
         let joining = state.replicas.iter().filter(|id| !state.isr.contains(id) && self.image.is_active(**id));
