@@ -76,7 +76,7 @@ pub const ALL: &[Mutant] = &[
         name: "idle-partition-never-wakes",
         source: "KIP-227",
         about: "a fetch session skips a partition for ever once it has been idle",
-        expected: &["settles", "progress_under_minority_fault", "truncation_converges"],
+        expected: &["background_work_is_done", "settles", "progress_under_minority_fault", "truncation_converges"],
         seeds_max: 20,
     },
     Mutant {
