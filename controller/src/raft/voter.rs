@@ -10,7 +10,7 @@ use super::{
     applied::AppliedMetadata,
     log_store::LogStore,
     members::{Members, ReplicaKey},
-    types::{LogId, RaftTypes, Membership, StoredMembership, Vote},
+    types::{LogId, Membership, RaftTypes, StoredMembership, Vote},
 };
 use collections::SortedMap;
 use openraft::metrics::RaftServerMetrics;
@@ -303,7 +303,11 @@ impl LocalVoter {
     /// The log has another directory for this node id.
     pub fn check_directory_id(&self, last: Option<Membership>) -> Result<(), RaftStartError> {
         let logged = last.and_then(|last| Members::of_dynamic(&StoredMembership::new(None, last)));
-        match logged.unwrap_or_else(|| self.quorum.first_members()).predecessor_of(self.quorum.key()).filter(|_| self.is_voting()) {
+        match logged
+            .unwrap_or_else(|| self.quorum.first_members())
+            .predecessor_of(self.quorum.key())
+            .filter(|_| self.is_voting())
+        {
             Some(other) => Err(RaftStartError::OtherDirectoryId { in_log: other.directory_id }),
             None => Ok(()),
         }
