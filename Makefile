@@ -37,7 +37,7 @@ server: $(if $(OPTIMISED),release)
 	$(if $(OPTIMISED),,$(CARGO) build $(DEVELOPMENT) --bin gregor)
 
 simulator: ## Build the optimised simulator, at target/gregor-sim
-	$(CARGO) build --profile simulator -p gregor-simulator --features mimalloc
+	$(CARGO) build --profile simulator -p gregor-simulator
 	packaging/strip target/simulator/gregor-sim target/gregor-sim
 
 release: ## Build the optimised server, without the simulator, and strip it to target/gregor

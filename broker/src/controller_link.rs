@@ -130,6 +130,8 @@ struct LinkState {
 #[derive(Clone)]
 struct ActiveConnection {
     id: BrokerId,
+    /// The Raft term in which the controller claimed to lead.
+    term: u64,
     connection: Connection,
 }
 
@@ -252,13 +254,14 @@ impl ControllerLink {
         }
     }
 
-    /// Abandons the current controller if a sibling link found another one active. The current one may have failed
-    /// without closing the connection, and a caller's deadline may be too short to detect that.
-    fn on_active_discovered(&self, found: BrokerId) {
+    /// Abandons the current controller if a sibling link found another one active, or the same one in a later term. It
+    /// may have lost power without closing the connection. A caller's deadline may be too short to detect that, and a
+    /// forwarded request cannot be retried.
+    fn on_active_discovered(&self, found: &ActiveConnection) {
         let active = self.state.lock().active.clone();
-        if let Some(active) =
-            active.filter(|active| runtime::mutated!("retries-dead-controller", active.id != found, false))
-        {
+        if let Some(active) = active.filter(|active| {
+            runtime::mutated!("retries-dead-controller", active.id != found.id || active.term < found.term, false)
+        }) {
             self.abandon(&active);
         }
     }
@@ -321,7 +324,7 @@ impl ControllerLink {
                 self.controllers.set_leader(QuorumLeader { id: active.id, term });
                 self.state.lock().active = Some(active.clone());
                 for sibling in &self.siblings {
-                    sibling.on_active_discovered(active.id);
+                    sibling.on_active_discovered(&active);
                 }
                 return active;
             }
@@ -349,7 +352,7 @@ impl ControllerLink {
             let Some(response) = next else { break };
             let Some((id, (term, leader), connection)) = response else { continue };
             let claimant = id.filter(|_| id == leader);
-            claims.on_response(term, claimant.map(|id| ActiveConnection { id, connection }));
+            claims.on_response(term, claimant.map(|id| ActiveConnection { id, term, connection }));
             // The response may have brought the leader's address, or the id of a bootstrap server.
             let named = leader.and_then(|id| Some((leader, self.controllers.known().remove(&id)?)));
             if let Some(named) = named.filter(|named| !queried.contains(named)) {

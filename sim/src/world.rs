@@ -278,6 +278,15 @@ impl SimCluster {
         host.stop.take().map(|trigger| trigger.request()).is_some()
     }
 
+    /// Requests a graceful shutdown, or returns why not. Before a broker knows its broker epoch, that counts as a crash.
+    pub fn stop_within_budget(&mut self, id: i32) -> Result<(), &'static str> {
+        let is_registered = self.ledger().nodes.get(&BrokerId(id)).is_some_and(|node| node.broker_epoch.is_some());
+        if self.is_up(id) && !is_registered && !self.may_crash(id, false) {
+            return Err(OVER_BUDGET);
+        }
+        if self.stop(id) { Ok(()) } else { Err("the node is not running") }
+    }
+
     /// Returns whether the process was running when last checked, and no shutdown has been requested.
     pub fn is_up(&self, id: i32) -> bool {
         self.hosts.get(&id).is_some_and(|host| host.running && host.stop.is_some())

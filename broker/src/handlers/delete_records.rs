@@ -22,6 +22,7 @@ use protocol::{
 use requests::authorizer::AclOperation;
 use runtime::time::Instant;
 use std::sync::Arc;
+use storage::Checkpoint;
 
 /// The wire value that deletes up to the high watermark (`DeleteRecordsRequest.HIGH_WATERMARK`).
 const HIGH_WATERMARK: i64 = -1;
@@ -104,9 +105,16 @@ async fn await_all(
     let await_one = |entry: PendingDeletion| async move {
         let PendingDeletion { position, deletion } = entry;
         let partition = deletion.partition();
-        let checkpoint = checkpoints.iter().find(|(directory, _)| *directory == partition.directory());
-        let stored = checkpoint.and_then(|(_, file)| file.get(partition.topic(), partition.id().partition));
-        let waited = match stored.unwrap_or(Offset::ZERO) >= deletion.before() {
+        let covers = |file: &Checkpoint| {
+            file.get(partition.topic(), partition.id().partition).unwrap_or(Offset::ZERO) >= deletion.before()
+        };
+        let mut is_stored =
+            checkpoints.iter().any(|(directory, file)| *directory == partition.directory() && covers(file));
+        if !is_stored {
+            // The log may have moved to another directory meanwhile.
+            is_stored = covers(&services.partitions.checkpoint_log_starts(partition.directory()).await);
+        }
+        let waited = match is_stored {
             true => deletion.wait_for_replicas(deadline).await,
             false => deletion.low_watermark().and(Err(DeleteRecordsError::Offline)),
         };

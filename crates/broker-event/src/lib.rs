@@ -333,9 +333,8 @@ impl Event for ReplicaEvent {
             }
             Self::BecameFollower { partition, leader_epoch, leader, log_end_offset, high_watermark } => {
                 partition_and_epoch(into, partition, *leader_epoch);
-                into.i64(leader.map_or(-1, |leader| i64::from(leader.0)));
-                into.i64(log_end_offset.0);
-                into.i64(high_watermark.0);
+                let leader = leader.map_or(-1, |leader| i64::from(leader.0));
+                [leader, log_end_offset.0, high_watermark.0].into_iter().for_each(|number| into.i64(number));
             }
             Self::HighWatermark { partition, leader_epoch, high_watermark, maximal_isr, .. } => {
                 partition_and_epoch(into, partition, *leader_epoch);

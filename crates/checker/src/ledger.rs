@@ -126,6 +126,9 @@ pub struct Node {
     pub running: bool,
     /// The broker epoch of the current registration, if the node has registered.
     pub broker_epoch: Option<BrokerEpoch>,
+    /// Whether it has shut down without knowing its broker epoch. The controller may have registered it, and then takes
+    /// that shutdown for a crash (KIP-966).
+    has_stopped_unregistered: bool,
     /// The offset of the next metadata record to apply.
     applied: MetadataOffset,
     /// The replicas that the node hosts.
@@ -392,6 +395,7 @@ impl Ledger {
             ClusterEvent::DiskChanged { broker, change } => self.disk_changed(BrokerId(*broker), change),
             ClusterEvent::Stopped { broker } => {
                 let node = self.nodes.entry(BrokerId(*broker)).or_default();
+                node.has_stopped_unregistered = node.broker_epoch.is_none();
                 (node.running, node.broker_epoch) = (false, None);
                 node.replicas.values_mut().for_each(|replica| replica.leading = None);
             }

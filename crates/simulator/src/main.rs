@@ -2,9 +2,7 @@
 
 use sim::built_in::BuiltIn;
 
-/// Only `make simulator` enables this. Tests keep the allocator of the release build, because they measure a node's
-/// memory.
-#[cfg(feature = "mimalloc")]
+/// A run allocates many small values, for which this is faster than the C library.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

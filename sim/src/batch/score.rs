@@ -58,6 +58,8 @@ pub struct Scoreboard {
     pub bugs: Vec<(SimJob, String)>,
     /// The number of runs of the search, without the repetitions.
     pub runs: u64,
+    /// The number of runs whose process died, each of which counts as the longest possible run.
+    pub deaths: u64,
     /// The CPU time of all runs.
     pub cpu_seconds: f64,
     cpu_seconds_max: f64,
@@ -75,7 +77,18 @@ impl Scoreboard {
         let (at_once, cpu_seconds_max) = (mutants.len(), cpu_time.as_secs_f64());
         let mutants = mutants.into_iter().map(|name| (name, MutantScore::default())).collect();
         let (bugs, inquiries, repetitions) = Default::default();
-        Self { mutants, bugs, runs: 0, cpu_seconds: 0.0, cpu_seconds_max, explorer, at_once, inquiries, repetitions }
+        Self {
+            mutants,
+            bugs,
+            runs: 0,
+            deaths: 0,
+            cpu_seconds: 0.0,
+            cpu_seconds_max,
+            explorer,
+            at_once,
+            inquiries,
+            repetitions,
+        }
     }
 
     /// Runs the benchmark in at most `parallel` processes, and calls `on_progress` after each run.
@@ -122,12 +135,15 @@ impl Scoreboard {
     fn record(&mut self, job: &SimJob, outcome: &RunOutcome) {
         self.explorer.record(job, outcome);
         let has_died = driver::process_failure(outcome).is_some();
+        self.deaths += u64::from(has_died);
         self.cpu_seconds += if has_died { RUN_CPU_MAX.as_secs_f64() } else { outcome.cpu_seconds };
         let (failure, control) = (catching_failure(outcome), SimJob { mutant: None, ..job.clone() });
         for name in outcome.diverged.keys().filter(|_| outcome.failure.is_none()) {
             self.mutants.entry(name.clone()).or_default().survived_runs += 1;
         }
         match (self.inquiries.remove(&control), failure) {
+            (_, Some(failure)) if job.mutant.is_none() => self.bugs.push((control, failure.name.clone())),
+            (Some(Inquiry { unconfirmed: None, .. }), None) if job.mutant.is_none() => {}
             (None, None) if !has_died => self.at_once = (self.at_once * 3 / 2 + 1).min(self.mutants.len()),
             (None, _) => {
                 self.at_once = self.at_once.min(self.survivors().count()).div_ceil(2);
@@ -157,12 +173,11 @@ impl Scoreboard {
         all.into_iter().take(SUSPECTS_MAX).rev().map(str::to_owned).collect()
     }
 
+    /// Repeats a failed run with its next suspect, or at last without mutants.
     fn try_next_suspect(&mut self, control: SimJob, mut suspects: Vec<String>) {
         suspects.retain(|name| self.mutants[name].catch.is_none());
-        if let Some(name) = suspects.pop() {
-            self.repetitions.push(SimJob { mutant: Some(name), ..control.clone() });
-            self.inquiries.insert(control, Inquiry { suspects, unconfirmed: None });
-        }
+        self.repetitions.push(SimJob { mutant: suspects.pop(), ..control.clone() });
+        self.inquiries.insert(control, Inquiry { suspects, unconfirmed: None });
     }
 }
 
@@ -175,7 +190,7 @@ mod tests {
     fn score(fails: impl Fn(u64, &str) -> bool) -> Scoreboard {
         let mut board = Scoreboard::new(
             ["a", "b", "c", "d"].map(String::from).into(),
-            Explorer::new(1.., 0),
+            Explorer::new(1.., Some(0)),
             Duration::from_secs(100),
         );
         while let Some(job) = board.next_job() {

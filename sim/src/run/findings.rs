@@ -291,6 +291,10 @@ impl Explainer<'_> {
         let (_, middle) = acknowledged[acknowledged.len() / 2];
         let removal = record.offset.and_then(|offset| partition.removal_after(last, offset));
         let election = partition.leaderships.iter().find(|change| change.is_unclean && change.at >= first.at);
+        // An election after the broker has truncated the records cannot have made it do so.
+        let truncated_at = removal.filter(|it| matches!(it.cause, RemovalCause::Truncation(_))).map(|it| it.at);
+        let is_later = election.zip(truncated_at).is_some_and(|(election, at)| election.at > at);
+        let election = election.filter(|_| !is_later);
         let which = match acknowledged.len() {
             count if count == lost.count => plural(count, "it", "them").to_owned(),
             count if lost.records.len() == lost.count => format!("{count} of them"),
@@ -317,7 +321,7 @@ impl Explainer<'_> {
         cause.extend(later.map(|removal| format!(" Broker {broker} {}.", self.describe_removal(removal))));
         cause.extend((self.replicas(lost.tp) == 1).then_some(" There is no other replica."));
         cause.extend(
-            (!record.is_acks_all && self.replicas(lost.tp) > 1 && self.ledger.is_durable(lost.tp))
+            (!record.is_acks_all && self.replicas(lost.tp) > 1 && (is_later || self.ledger.is_durable(lost.tp)))
                 .then_some(" The producer did not wait for the followers."),
         );
         let decisive = match (election, removal) {

@@ -12,10 +12,11 @@ use protocol::api::API_TABLE;
 use runtime::observe::{Site, SiteKind, sites};
 
 /// The number of runs from which a sweep fails if it misses a coverage point.
-pub const MIN_RUNS: usize = 2_000;
+pub const MIN_RUNS: usize = 10_000;
 
-/// A coverage point counts as reached if at least one run in this many reaches it. A single hit in a sweep may be luck.
-const ONE_IN: u64 = 500;
+/// A coverage point counts as reached if at least one run in this many reaches it, which is about once in 20 CPU minutes.
+/// A single hit in a sweep may be luck.
+const ONE_IN: u64 = 2_500;
 
 /// The reason for code that handles a legal interleaving in which two events are microseconds apart.
 const RARE_INTERLEAVING: &str = "defensive code for an interleaving that thousands of runs have not produced";
@@ -38,24 +39,30 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Computes the coverage of these runs.
-    pub fn of<'a>(outcomes: impl IntoIterator<Item = &'a RunOutcome>) -> Self {
+    /// Computes the coverage of these runs, each with its seed. A seed and its branches count as one run, because a
+    /// branch repeats what its parent has reached.
+    pub fn of<'a>(outcomes: impl IntoIterator<Item = (u64, &'a RunOutcome)>) -> Self {
         Self::with_required(required(), outcomes)
     }
 
-    fn with_required<'a>(required: SortedSet<String>, outcomes: impl IntoIterator<Item = &'a RunOutcome>) -> Self {
+    fn with_required<'a>(
+        required: SortedSet<String>,
+        outcomes: impl IntoIterator<Item = (u64, &'a RunOutcome)>,
+    ) -> Self {
         let mut names: SortedMap<String, u64> = required.into_iter().map(|name| (name, 0)).collect();
-        let mut all = 0;
-        for outcome in outcomes {
-            all += 1;
-            let faults = outcome.faults.keys().map(|kind| fault_point(kind));
-            for name in outcome.reached.keys().cloned().chain(faults) {
-                if let Some(runs) = names.get_mut(&name) {
-                    *runs += 1;
-                }
+        let mut outcomes = Vec::from_iter(outcomes);
+        outcomes.sort_by_key(|(seed, _)| *seed);
+        let points = |(_, it): &(u64, &'a RunOutcome)| {
+            it.reached.keys().cloned().chain(it.faults.keys().map(|kind| fault_point(kind)))
+        };
+        let mut runs = 0;
+        for of_seed in outcomes.chunk_by(|one, next| one.0 == next.0) {
+            runs += 1;
+            for name in of_seed.iter().flat_map(points).collect::<SortedSet<_>>() {
+                names.entry(name).and_modify(|runs| *runs += 1);
             }
         }
-        Self { names, runs: all }
+        Self { names, runs }
     }
 
     /// Returns the coverage points that no run reached, or that too small a share of the runs reached.
@@ -139,7 +146,7 @@ mod tests {
     fn coverage_lists_missing_points_and_sorts_rarest_first() {
         let required = ["a", "b", "c", "fault: kill"].map(str::to_owned).into();
         let runs = [outcome(&["a", "b", "unknown"], &["kill"]), outcome(&["a"], &[])];
-        let reached = Coverage::with_required(required, &runs);
+        let reached = Coverage::with_required(required, [(1, &runs[0]), (2, &runs[1]), (1, &runs[0])]);
         assert_eq!(reached.missing(), ["c"]);
         let many = Coverage { runs: ONE_IN + 1, ..reached.clone() };
         assert_eq!(many.missing(), ["b", "c", "fault: kill"], "one hit in this many runs is not enough");

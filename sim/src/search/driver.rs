@@ -111,7 +111,7 @@ pub struct JobPlan {
     pub jobs: Box<dyn Iterator<Item = SimJob>>,
     /// The maximum number of concurrent processes.
     pub parallel: usize,
-    /// Runs the first of every so many jobs twice, in different environments.
+    /// Runs one in so many jobs twice, in different environments.
     pub twice_every: Option<usize>,
     /// Whether to stop starting jobs once a run has caught its mutant, or its process has died.
     pub stop_when_caught: bool,
@@ -187,6 +187,7 @@ impl ReportDir {
 }
 
 /// Runs the jobs and calls `on_result` as each one finishes. Results are in job order only if one job runs at a time.
+/// They lack their `states`, for which a long sweep has no room.
 ///
 /// # Errors
 /// Fails if a process cannot be started.
@@ -195,8 +196,9 @@ pub async fn execute(
     mut on_result: impl FnMut(&JobProgress, &JobResult),
 ) -> std::io::Result<Vec<JobResult>> {
     let mut all = Vec::new();
-    for_each_result(plan, async |progress, done| {
+    for_each_result(plan, async |progress, mut done| {
         on_result(&progress, &done);
+        done.outcome.states = Vec::new();
         all.push(done);
         Ok(())
     })
@@ -219,7 +221,7 @@ pub async fn for_each_result(
     let (mut waiting, mut running) = (VecDeque::<(usize, bool)>::new(), Vec::<RunningJob>::new());
     let mut unpaired: SortedMap<usize, (bool, RunOutcome)> = SortedMap::new();
     let mut stop = false;
-    let runs_twice = |job: usize| plan.twice_every.is_some_and(|every| job.is_multiple_of(every));
+    let runs_twice = |job: usize| plan.twice_every.is_some_and(|every| is_sampled(job, every));
     loop {
         while running.len() < plan.parallel {
             if waiting.is_empty() && !stop && plan.deadline.is_none_or(|deadline| time::now() < deadline) {
@@ -269,6 +271,12 @@ pub async fn for_each_result(
         }
     }
     Ok(())
+}
+
+/// Returns whether the job with this number is the one among `every` that runs twice. Its place in each block moves, so
+/// that the sample has all variants and all kinds of seeds.
+pub fn is_sampled(job: usize, every: usize) -> bool {
+    job % every == job / every % every
 }
 
 impl JobProgress {

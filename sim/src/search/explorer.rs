@@ -18,8 +18,11 @@ use crate::{
 use collections::SortedMap;
 use std::iter::Peekable;
 
-/// The percentage of runs that are branches, unless the user chooses another.
-pub const BRANCH_PERCENT: u64 = 35;
+/// By default, the percentage of runs that are branches grows by one with each so many runs, up to a limit. At first, a
+/// new seed finds more than a branch.
+const BRANCH_RAMP: (u64, u64) = (50, 30);
+/// The most branches in one lineage.
+const DEPTH_MAX: usize = 6;
 /// The number of runs that start before any result is needed, and the most by which a run may be ahead of an unfinished
 /// one later on.
 const LEAD: (usize, usize) = (8, 128);
@@ -38,7 +41,7 @@ struct BranchPoint {
 /// The state of a search.
 pub struct Explorer {
     seeds: Peekable<Box<dyn Iterator<Item = u64>>>,
-    branch_percent: u64,
+    branch_percent: Option<u64>,
     points: SortedMap<StateKind, SortedMap<u32, BranchPoint>>,
     /// The number of each unfinished run, by its source and seed.
     running: SortedMap<(String, u64), usize>,
@@ -50,7 +53,8 @@ pub struct Explorer {
 
 impl Explorer {
     /// Starts a search with one run for each seed. For a branch, the seed only chooses the state and the new steps.
-    pub fn new(seeds: impl Iterator<Item = u64> + 'static, branch_percent: u64) -> Self {
+    /// Without `branch_percent`, branches become more frequent as the search goes on.
+    pub fn new(seeds: impl Iterator<Item = u64> + 'static, branch_percent: Option<u64>) -> Self {
         let (points, running, finished) = Default::default();
         let seeds: Box<dyn Iterator<Item = u64>> = Box::new(seeds);
         Self { seeds: seeds.peekable(), branch_percent, points, running, finished, started: 0, counted: 0 }
@@ -65,7 +69,8 @@ impl Explorer {
             self.count(&job, &states);
         }
         self.seeds.next();
-        let branch = draws.chance("is-branch", 0, self.branch_percent).then(|| self.branch(&draws)).flatten();
+        let percent = self.branch_percent.unwrap_or((self.started as u64 / BRANCH_RAMP.0).min(BRANCH_RAMP.1));
+        let branch = draws.chance("is-branch", 0, percent).then(|| self.branch(&draws)).flatten();
         let job = branch.unwrap_or(SimJob { source: Lineage::default().to_string(), seed: draws.seed, mutant: None });
         self.running.insert((job.source.clone(), job.seed), self.started);
         self.started += 1;
@@ -101,7 +106,7 @@ impl Explorer {
         let mut lineage = Lineage::parse(&point.job.source)?;
         lineage.0.retain(|(at_ms, _)| *at_ms < point.at_ms);
         lineage.0.push((point.at_ms, draws.seed));
-        Some(SimJob { source: lineage.to_string(), ..point.job.clone() })
+        (lineage.0.len() <= DEPTH_MAX).then(|| SimJob { source: lineage.to_string(), ..point.job.clone() })
     }
 }
 
@@ -111,7 +116,7 @@ mod tests {
 
     /// Runs a search in which only seed 3 reaches a rare state. Of `parallel` runs, the latest finishes first.
     fn search(parallel: usize) -> Vec<SimJob> {
-        let (mut explorer, mut all, mut running) = (Explorer::new(1..400, 10), Vec::new(), Vec::new());
+        let (mut explorer, mut all, mut running) = (Explorer::new(1..400, Some(10)), Vec::new(), Vec::new());
         loop {
             let started: Vec<_> = std::iter::from_fn(|| explorer.next_job()).take(parallel - running.len()).collect();
             running.extend(started.clone());

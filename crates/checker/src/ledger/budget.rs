@@ -249,7 +249,7 @@ impl Ledger {
                 continue;
             };
             // A broker that runs without a directory has an unclean start ahead of it.
-            let may_crash = risk.is_some() || node.directory_fault.is_some();
+            let may_crash = risk.is_some() || node.directory_fault.is_some() || node.has_stopped_unregistered;
             others.unclean.extend((replica.unclean || may_crash || corrupt).then_some(*id));
             others.lossy |= replica.lost_data || risk == Some(&true) || corrupt;
         }

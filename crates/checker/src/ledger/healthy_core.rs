@@ -138,7 +138,14 @@ impl Faulted<'_> {
                 || state.isr.contains(id) && !outside.contains(id) && self.peers(leader).all(|it| it != *id)
         };
         let sets = [(&voters[..], spare_voters), (&replicas[..], spare), candidates];
+        // A replica that is slow but keeps up stays in the ISR, and delays every commit.
+        let is_slowed = self.obstacles.iter().any(|it| match it.kind {
+            "disk-slow" => it.nodes.iter().any(|id| state.isr.contains(id)),
+            "slow-link" | "narrow-link" => it.links.iter().any(|(a, b)| Some(*a) == leader && state.isr.contains(b)),
+            _ => false,
+        });
         !ledger.is_exposed(tp)
+            && !is_slowed
             && (!is_frozen || state.replicas.iter().all(stays))
             && leaves_core(&sets, &outside, &Vec::from_iter(self.links()))
     }

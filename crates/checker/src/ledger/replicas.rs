@@ -57,7 +57,8 @@ impl Ledger {
     pub(super) fn replica_event(&mut self, broker: BrokerId, event: &ReplicaEvent) {
         match event {
             ReplicaEvent::Registered { broker_epoch } => {
-                self.nodes.entry(broker).or_default().broker_epoch = Some(*broker_epoch);
+                let node = self.nodes.entry(broker).or_default();
+                (node.broker_epoch, node.has_stopped_unregistered) = (Some(*broker_epoch), false);
             }
             ReplicaEvent::GroupsWritten { .. }
             | ReplicaEvent::GroupOffsets { .. }

@@ -81,7 +81,7 @@ pub struct BatchSpec<'a> {
     pub total: Option<usize>,
     /// The time after which no run starts.
     pub deadline: Option<time::Instant>,
-    /// The first of every so many runs is executed twice.
+    /// One in so many runs is executed twice.
     pub twice_every: Option<usize>,
     /// Whether a sufficiently long batch must reach every coverage point.
     pub checks_coverage: bool,
@@ -199,10 +199,14 @@ impl BatchArgs {
         }
         spec.scenarios.iter().try_for_each(SelectedScenario::check_unchanged).map_err(cli_error)?;
         report.seconds = started_at.elapsed().as_secs_f64();
-        let coverage = spec.checks_coverage.then(|| Coverage::of(report.runs.iter().map(|run| &run.done.outcome)));
+        let coverage = spec
+            .checks_coverage
+            .then(|| Coverage::of(report.runs.iter().map(|run| (run.done.job.seed, &run.done.outcome))));
         let (count, required) = (report.runs.len(), spec.total.unwrap_or(1));
-        let misses_coverage = count >= MIN_RUNS && coverage.as_ref().is_some_and(|it| !it.missing().is_empty());
-        report.repeated = spec.twice_every.map_or(0, |every| count.div_ceil(every));
+        let misses_coverage =
+            coverage.as_ref().is_some_and(|it| it.runs as usize >= MIN_RUNS && !it.missing().is_empty());
+        report.repeated =
+            spec.twice_every.map_or(0, |every| (0..count).filter(|job| driver::is_sampled(*job, every)).count());
         report.problems = spec.problems.clone();
         report.problems.extend(
             (count < required && spec.deadline.is_some())

@@ -49,6 +49,11 @@ impl FinishedRun<'_> {
         self.selected.map_or(SWARM, |selected| &selected.name)
     }
 
+    /// Like [`Self::name`], but with the lineage of a branch.
+    pub fn source(&self) -> &str {
+        self.selected.map_or(&self.done.job.source, |selected| &selected.name)
+    }
+
     /// Returns the name of the variant.
     pub fn variant(&self) -> Option<&str> {
         self.selected.and_then(|selected| selected.variant.as_deref())
@@ -56,8 +61,7 @@ impl FinishedRun<'_> {
 
     /// Names the run in words: its scenario, variant and seed.
     pub fn describe(&self) -> String {
-        let name = if self.selected.is_some() { self.name() } else { &self.done.job.source };
-        results::describe_run(name, self.variant(), self.done.job.seed)
+        results::describe_run(self.source(), self.variant(), self.done.job.seed)
     }
 
     /// Returns whether the run is one of a user's service, which only its recording can repeat.
@@ -106,7 +110,7 @@ impl FinishedRun<'_> {
     fn result(&self) -> Value {
         let JobResult { job, outcome, .. } = &self.done;
         let mut result = json!({
-            "scenario": self.name(),
+            "scenario": self.source(),
             "title": self.selected.map(|selected| &selected.scenario.title),
             "seed": job.seed,
             "variant": self.variant(),
@@ -140,7 +144,7 @@ impl FinishedRun<'_> {
         let JobResult { job, outcome, other_hash } = &self.done;
         let failure = outcome.failure.as_ref();
         json!({
-            "scenario": self.name(),
+            "scenario": self.source(),
             "seed": job.seed,
             "variant": self.variant(),
             "kind": failure.map(|failure| failure.kind),
@@ -449,7 +453,11 @@ fn failed(runs: &[FinishedRun<'_>]) -> usize {
 
 /// Names the first of some runs of one variant, and lists the seeds of the others.
 fn describe_runs(runs: &[&FinishedRun<'_>]) -> String {
-    let mut seeds: Vec<_> = runs.iter().map(|run| results::seed_text(run.name(), run.done.job.seed)).collect();
+    let seed = |run: &&FinishedRun<'_>| {
+        let seed = results::seed_text(run.name(), run.done.job.seed);
+        if run.source() == runs[0].source() { seed } else { format!("{seed} of {}", run.source()) }
+    };
+    let mut seeds: Vec<_> = runs.iter().map(seed).collect();
     seeds.dedup();
     let others = seeds.split_off(1);
     match others.len() {
@@ -497,7 +505,7 @@ pub(super) mod tests {
         let mut all: Vec<_> = (1..=5).map(|seed| result(seed, Some(FailureKind::Expectation))).collect();
         all.extend([result(6, Some(FailureKind::Violation)), result(7, None)]);
         let selected = selected();
-        let text = BatchReport::new("run", &selected, all).text(false);
+        let text = BatchReport::new("run", &selected, all).text();
         assert!(text.contains("producer.acks=1     1/7     7  BUG\n"), "{text}");
         assert!(text.contains("BUG a<b, producer.acks=1, seed 6\n  Bug in gregor"), "{text}");
         assert!(text.contains("seed 1 (also seeds 2, 3, 4, 5)\n  This configuration misses"), "{text}");

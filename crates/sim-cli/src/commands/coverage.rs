@@ -25,7 +25,10 @@ fn is_growing(growth: &StateGrowth) -> bool {
 /// Returns a table of the distinct states by the number of runs, and says whether more runs would add to them.
 pub fn growth_text(growth: &StateGrowth) -> String {
     let (total, recent) = growth.total_and_recent();
-    if growth.runs < RUNS_MIN || total == 0 {
+    if total == 0 {
+        return String::new();
+    }
+    if growth.runs < RUNS_MIN {
         return format!("The runs reached {total} distinct states, too few runs to tell whether more would add any.\n");
     }
     let (headings, columns): (Vec<_>, Vec<_>) =
@@ -34,7 +37,7 @@ pub fn growth_text(growth: &StateGrowth) -> String {
     let counts = |kind| columns.iter().map(move |column| column[kind].to_string());
     let rows = columns[0].keys().map(|kind| [kind.label().to_owned()].into_iter().chain(counts(kind)).collect());
     let (verdict, advice) = match is_growing(growth) {
-        true => ("still grows", "A longer sweep would reach more."),
+        true => ("still grows", "Try a sweep with four times as many."),
         false => ("has levelled off", "More seeds add little, although a rare timing may still fail."),
     };
     let sentence = format!("Coverage {verdict}: the second half of the runs added {recent} of these {total}. {advice}");

@@ -12,15 +12,14 @@ use sim::{
     },
     mutants::{self, auto},
     scenario::TimeSpan,
-    search::{
-        explorer::{BRANCH_PERCENT, Explorer},
-        token::ReplayToken,
-    },
+    search::{explorer::Explorer, token::ReplayToken},
 };
 use std::process::ExitCode;
 
 /// The set whose mutants are never shown, so that nobody can fit the search to them.
 const HELD_OUT: &str = "held-out";
+/// A score means too little once more than one mutant in this many is gone.
+const GONE_ONE_IN: usize = 5;
 /// The percentages of the time for which the score is also given.
 const MARKS: [u32; 4] = [10, 25, 50, 100];
 
@@ -39,8 +38,9 @@ pub struct ScoreArgs {
     #[arg(long, default_value = "1", value_parser = hexadecimal)]
     from: u64,
     /// The percentage of runs that branch from a rare state of an earlier run
-    #[arg(long, value_name = "PERCENT", default_value_t = BRANCH_PERCENT, value_parser = clap::value_parser!(u64).range(..=100))]
-    branches: u64,
+    /// (default: it grows from 0 to 30 over the first 1,500 runs)
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u64).range(..=100))]
+    branches: Option<u64>,
     /// Instead, draw the benchmark's mutants again, and print them for sim/src/mutants/benchmark.toml
     #[arg(long, conflicts_with_all = ["mutants", "cpu", "from", "branches", "output"])]
     draw: bool,
@@ -85,6 +85,9 @@ impl ScoreArgs {
             return Err(CliError::usage("this build has no automatic mutants: use `make score`"));
         }
         let gone = ids.extract_if(.., |id| auto::find(id).is_none()).count();
+        if gone * GONE_ONE_IN > gone + ids.len() && !self.draw {
+            return Err(CliError::new(format!("the code of {gone} mutants has changed: replace them with --draw")));
+        }
         if gone > 0 && !self.draw {
             eprintln!("note: the code of {gone} mutants has changed, so they are left out: --draw replaces them");
         }
@@ -107,6 +110,7 @@ impl ScoreArgs {
                 "caught": caught,
                 "total": total,
                 "runs": runs,
+                "deaths": board.deaths,
                 "cpu_seconds": seconds,
                 "caught_within": marks.map(|(seconds, caught)| json!({ "cpu_seconds": seconds, "caught": caught })),
                 "mutants": rows.iter().map(of_row).collect::<Vec<_>>(),
@@ -117,6 +121,9 @@ impl ScoreArgs {
             println!("{}", output::table(&["MUTANT", "CAUGHT BY", "CPU SECONDS", "RUNS SURVIVED", "WHERE"], &rows));
         }
         bugs.for_each(|(name, token)| println!("found {name} without a mutant: gregor sim replay {token}"));
+        if board.deaths > 0 {
+            println!("the processes of {} runs died or looped, which catches nothing", board.deaths);
+        }
         marks.iter().for_each(|(seconds, caught)| println!("within {seconds:>5.0} CPU seconds: {caught}"));
         println!("caught {caught} of {total} mutants in {runs} runs and {seconds:.0} CPU seconds");
         Ok(())

@@ -63,7 +63,7 @@ fn repin_keeps_pin_that_holds_and_names_pin_that_no_seed_catches() {
 
 #[test]
 fn sweep_branches_and_shows_the_growth_of_its_coverage() {
-    let out = gregor(&["sim", "sweep", "--seeds", "16", "--branches", "100", "--twice-every", "15", "--hashes"]);
+    let out = gregor(&["sim", "sweep", "--seeds", "16", "--branches", "100", "--twice-every", "8", "--hashes"]);
     let output = text(&out.stdout);
     assert!(out.status.success(), "{output}");
     assert_eq!(output.lines().filter(|line| line.starts_with("swarm/")).count(), 6, "{output}");

@@ -94,7 +94,16 @@ fn fault_weight(name: &str, scenario: &Scenario) -> u64 {
         // A restore undoes changes to ACLs and topics, and may delete `__transaction_state`.
         ("restore-quorum", _) => {
             let has_operator = scenario.workloads.iter().any(|load| load.kind.is_operator());
-            (6, !is_old && !has_operator && !scenario.has_transactions() && scenario.timeline.is_empty())
+            let elects_cleanly = !scenario.topics[0].properties.contains_key("unclean.leader.election.enable");
+            let keeps_records = scenario.budget() == Budget::Within && elects_cleanly;
+            (
+                8,
+                keeps_records
+                    && !is_old
+                    && !has_operator
+                    && !scenario.has_transactions()
+                    && scenario.timeline.is_empty(),
+            )
         }
         ("voters-changed", _) => (4, !is_old && !cluster.dynamic_quorum && cluster.controllers > 1),
         (_, TargetKind::Controller) => (6, !is_old && cluster.controllers > 1),

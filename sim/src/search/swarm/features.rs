@@ -17,6 +17,7 @@ type Feature = fn(&KeyedRng, &mut Scenario);
 /// The name of each feature, the percentage of seeds that have it, and the focus with which another percentage has it.
 /// A feature sees those above it.
 const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
+    ("fast", 3, (Storage, 10), |draws, it| it.workloads[0].rate_per_s = draws.between("rate", 0, 20, 60) as u32),
     ("long", 2, (Groups, 3), long),
     ("batches", 10, (Storage, 25), |draws, it| {
         it.workloads[0].properties.set("linger.ms", draws.between("linger", 0, 100, 500))
@@ -36,7 +37,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("inspect", 12, (Groups, 25), |_, it| add_client(it, Inspect, ORDERS).rate_per_s = 4),
     ("minimal", 12, (Groups, 25), |_, it| add_client(it, Minimal, ORDERS).clients = 2),
     ("small-segments", 20, (Storage, 90), |_, it| it.topics[0].properties.set("segment.bytes", 768)),
-    ("compaction", 10, (Storage, 55), compaction),
+    ("compaction", 15, (Storage, 55), compaction),
     ("retention", 6, (Storage, 35), retention),
     ("flush", 4, (Storage, 8), flush),
     ("log-directories", 6, (Storage, 55), log_directories),
@@ -165,14 +166,16 @@ fn commit(draws: &KeyedRng, scenario: &mut Scenario) {
     (clients.clients, clients.rate_per_s) = (draws.log_between("clients", 0, 1, 12) as i32, 2);
 }
 
-/// Compacts the first topic. Its tombstones and markers may expire within a second, unless a producer without
-/// idempotence hides which record of a key is the last.
+/// Compacts the first topic, or the one that only transactions write. Its tombstones and markers may expire within a
+/// second, unless a producer without idempotence hides which record of a key is the last.
 fn compaction(draws: &KeyedRng, scenario: &mut Scenario) {
     let keys = draws.log_between("keys", 0, 2, 6 * records_per_s(scenario)) as u32;
     scenario.workloads.iter_mut().for_each(|workload| workload.keys = Some(keys));
     let is_weak = scenario.workloads.iter().any(|load| load.properties.contains_key("enable.idempotence"));
     let (least, most) = if is_weak { (15_000, 60_000) } else { (50, 10_000) };
-    let properties = &mut scenario.topics[0].properties;
+    let of_transactions = scenario.topics.iter().position(|topic| topic.name == transactions::PAYMENTS);
+    let properties =
+        &mut scenario.topics[of_transactions.filter(|_| draws.chance("other", 0, 50)).unwrap_or(0)].properties;
     properties.set("cleanup.policy", "compact");
     properties.set("min.cleanable.dirty.ratio", "0.01");
     properties.set("segment.bytes", draws.log_between("segment", 0, 512, 1_536));

@@ -8,12 +8,14 @@ use super::{
     draw_strength, millis, senders, with_strength,
 };
 use crate::world::faults::FaultKind;
-use scenario::{Budget, ClientSplit, Scenario, TimeSpan, TimelineStep, fault::TargetKind};
+use scenario::{ClientSplit, Scenario, TimeSpan, TimelineStep, fault::TargetKind};
 use transactions::metadata::TransactionState;
 
 /// The faults that may accompany a restore of the quorum: they change leaders and ISRs, but destroy no data.
 const RESTORE_SAFE_FAULTS: [&str; 8] =
     ["kill", "restart", "pause", "isolate", "partition", "data-cut", "heartbeat-cut", "reset"];
+/// The period after a restore in which no fault starts, in milliseconds.
+const RESTORE_QUIET_MS: u64 = 10_000;
 
 /// Adds `count` of these actions to a timeline. They start from `first_ms` to about `last_ms`.
 pub fn extend(
@@ -143,7 +145,8 @@ impl StepDraw<'_> {
         // Half of the faults end before a timeout can, and the others around the timeouts.
         let least = if draws.chance("brief", 0, 45) { 20 } else { longest / 3 };
         let other = Self { draws: draws.fork("other", 0), ..*self };
-        let stays = self.scenario.lasting_faults && draws.chance("stays", 0, 40);
+        let stays =
+            self.scenario.lasting_faults && target_of(kind.name) != TargetKind::Cluster && draws.chance("stays", 0, 40);
         let splits_clients = kind.name == "isolate" && draws.chance("splits-clients", 0, 70);
         let step = TimelineStep {
             fault: Some(kind.name.into()),
@@ -193,6 +196,7 @@ impl StepDraw<'_> {
             (7 * of_brokers * u64::from(scenario.first_group().is_some()), "group coordinator"),
             (7 * of_brokers * u64::from(scenario.has_transactions()), "transaction coordinator"),
             (2 * scenario.cluster.controllers as u64 * u64::from(target != TargetKind::Broker), "active controller"),
+            (2 * of_brokers * u64::from(scenario.first_group().is_some()), "follower of __consumer_offsets-0"),
             (u64::from(target == TargetKind::Node), "all"),
         ];
         draws.weighted("role", &selectors).to_owned()
@@ -207,18 +211,24 @@ impl StepDraw<'_> {
 
 /// Restricts a scenario with a restore to what the procedure guarantees. A restore undoes admin operations since the
 /// backup, and preserves all records only if the brokers are reachable afterwards (docs/upgrading.md). The scenario
-/// therefore keeps only some faults between the backup and the restore.
+/// therefore keeps only some faults: between the backup and the restore, or postponed until well after it.
 fn restrict_for_restore(scenario: &mut Scenario) {
     let restores = scenario.timeline.iter().filter(|step| step.fault.as_deref() == Some("restore-quorum"));
     let Some(restore) = restores.max_by_key(|step| step.duration).cloned() else { return };
     let end = restore.first_end().unwrap_or(scenario.duration);
+    let quiet_end = TimeSpan::millis(millis(end) + RESTORE_QUIET_MS);
     scenario.timeline.retain_mut(|step| {
-        let left = TimeSpan(end.0.saturating_sub(step.at.unwrap_or_default().0));
-        step.duration = Some(step.duration.map_or(left, |duration| duration.min(left)));
-        let is_between = step.when.is_none() && step.every.is_none() && (restore.at..Some(end)).contains(&step.at);
-        is_between && step.fault.as_deref().is_some_and(|kind| RESTORE_SAFE_FAULTS.contains(&kind))
+        let is_between = (restore.at..Some(end)).contains(&step.at);
+        if is_between {
+            let left = TimeSpan(end.0 - step.at.unwrap_or_default().0);
+            step.duration = Some(step.duration.map_or(left, |duration| duration.min(left)));
+        } else if step.at < Some(quiet_end) {
+            step.at = Some(TimeSpan(quiet_end.0 + step.at.unwrap_or_default().0 / 4));
+        }
+        step.when.is_none()
+            && step.every.is_none()
+            && step.fault.as_deref().is_some_and(|kind| RESTORE_SAFE_FAULTS.contains(&kind))
     });
+    scenario.duration = scenario.timeline.iter().filter_map(TimelineStep::first_end).fold(scenario.duration, Ord::max);
     scenario.timeline.insert(0, restore);
-    scenario.topics[0].properties.remove("unclean.leader.election.enable");
-    scenario.generated.get_or_insert_default().budget = Budget::Within;
 }

@@ -12,7 +12,7 @@ use scenario::{
 /// The server property with which a cluster starts below the latest `transaction.version`.
 pub const INITIAL_VERSION: &str = "gregor.transaction.version.initial";
 /// The topic that only `transact` clients write.
-const PAYMENTS: &str = "payments";
+pub const PAYMENTS: &str = "payments";
 /// The output topic of the pipeline.
 const INVOICES: &str = "invoices";
 

@@ -125,8 +125,8 @@ impl Maintenance {
                 cluster.crash_within_budget(self.node, false)
             }
             Backup::None => {
-                self.is_stopped = cluster.stop(self.node);
-                if self.is_stopped { Ok(()) } else { Err("the node is not running") }
+                self.is_stopped = true;
+                cluster.stop_within_budget(self.node)
             }
             Backup::Partitions => cluster.back_up_disks(self.node),
             Backup::Metadata(copy) => {
@@ -148,11 +148,7 @@ impl Maintenance {
     fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
         if !self.is_stopped {
             self.is_stopped = true;
-            return if cluster.stop(self.node) {
-                EndResult::Pending
-            } else {
-                EndResult::Incomplete("the node is down")
-            };
+            return cluster.stop_within_budget(self.node).map_or_else(EndResult::Incomplete, |()| EndResult::Pending);
         }
         if cluster.is_up(self.node) {
             return EndResult::Incomplete("another step restarted the node");

@@ -7,9 +7,7 @@ use crate::world::SimCluster;
 pub const KIND: FaultKind = FaultKind { name: "restart", begin, strength: None, max_duration_ms: 6_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
-    if !cluster.stop(node) {
-        return Err("the node is not running");
-    }
+    cluster.stop_within_budget(node)?;
     Ok(Fault::on_node(node, format!("stop {node}")).ended_by(move |cluster| {
         if cluster.is_up(node) {
             return EndResult::Done; // another fault has already restarted the node

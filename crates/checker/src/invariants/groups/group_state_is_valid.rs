@@ -185,10 +185,9 @@ impl GroupStateIsValid {
         let (id, tp) = (exchange.member()?, ledger.offsets_partition(name)?);
         let leads_since = ledger.role_changed_at(exchange.broker, tp);
         ledger.replica(exchange.broker, tp)?.leading.filter(|epoch| ledger.groups.is_latest(tp, *epoch))?;
+        self.changed_at.get(name).filter(|at| leads_since.max(**at) < exchange.sent_at)?;
         let group = LoggedGroup::before(ledger, name, Offset(i64::MAX));
-        if leads_since.max(*self.changed_at.get(name)?) >= exchange.sent_at
-            || group.end > ledger.true_high_watermark(tp)
-        {
+        if group.end > ledger.true_high_watermark(tp) {
             return None;
         }
         let mut errors = exchange.answers().into_iter().map(|entry| entry.error());

@@ -93,7 +93,8 @@ impl ProgressUnderMinorityFault {
                 self.hosts.insert(tag.writer, host);
                 let flow = (ledger.resolve_topic_id(to).by_id(), tag.writer);
                 // An idle period ends a run of failed sends.
-                if self.failing.get(&flow).is_some_and(|(_, last)| at > last + BACKOFF) {
+                let is_idle = self.waiting.get(&flow).is_none_or(|records| records.is_empty());
+                if is_idle && self.failing.get(&flow).is_some_and(|(_, last)| at > last + BACKOFF) {
                     self.failing.remove(&flow);
                 }
                 self.waiting.entry(flow).or_default().insert(*tag, at);

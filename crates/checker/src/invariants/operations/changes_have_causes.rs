@@ -25,7 +25,6 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, TopicPartition},
 };
-use scenario::AdminOperation;
 
 /// Detects changes of the cluster that nothing has asked for.
 pub const INVARIANT: Invariant = Invariant {
@@ -152,7 +151,7 @@ impl ChangesHaveCauses {
             AnyEvent::Exchange(exchange) => self.on_exchange(ledger, exchange),
             AnyEvent::Tenant(_) => self.has_tenants = true,
             AnyEvent::Simulator(ClusterEvent::Operation { what }) => {
-                self.is_ending |= AdminOperation::parse(what).is_err()
+                self.is_ending |= what.starts_with("kill ") || what.starts_with("stop ")
             }
             AnyEvent::Controller(ControllerEvent::BrokerDead { broker_id, .. }) => {
                 self.suspected.insert(*broker_id);

@@ -123,7 +123,12 @@ impl OpenLogs {
                 if replica.high_watermark == replica.log_end_offset {
                     add("emptied its idle log by retention.ms", replica.log_end_offset, 0, age);
                 }
-                if replica.leading.is_some() && age < ledger.now && !ledger.has_heavy_load {
+                // The cleaner merges newer records into the first segment, which then does not age.
+                if replica.leading.is_some()
+                    && age < ledger.now
+                    && !ledger.has_heavy_load
+                    && !config.cleanup_policy.compact
+                {
                     add(
                         "rolled and deleted a segment",
                         start,
