@@ -65,7 +65,7 @@ fn every_fault_kind_changes_node_or_client_events() {
             node: Some(node.into()),
             duration: Some(TimeSpan::millis(3_000)),
             api: (fault::find(kind.name).expect("the fault exists").target == TargetKind::Messages)
-                .then(|| hold::APIS[1].into()),
+                .then(|| "Fetch".into()),
             ..TimelineStep::default()
         };
         // At full strength, packet loss makes a connection back off, as TCP does, for longer than the cluster may take

@@ -419,7 +419,9 @@ impl Ledger {
             // It may have been in the ISR until the last change, and the fetches of an idle member have no events.
             let changed_at = self.health.changed_at.get(&tp).unwrap_or(&0);
             let recent_until = caught_up_at.max(changed_at) + self.health.replica_lag_max;
-            let slowed_until = if self.is_throttled() { NEVER } else { self.health.undisturbed_since(&[leader, *id]) };
+            // After a crash, its first flush covers all segments that it has recovered.
+            let is_slow = self.is_throttled() || self.replica(*id, tp).is_some_and(|replica| replica.unclean);
+            let slowed_until = if is_slow { NEVER } else { self.health.undisturbed_since(&[leader, *id]) };
             Some(recent_until.min(slowed_until))
         };
         let joining = state.replicas.iter().filter(|id| !state.isr.contains(id) && self.image.is_active(**id));

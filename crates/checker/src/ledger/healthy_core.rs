@@ -7,7 +7,7 @@
 
 use super::{Ledger, NEVER, SECOND};
 use crate::event::{ClusterEvent, FIRST_CLIENT, Impairment};
-use metadata::image::PartitionImage;
+use metadata::{config::RecoveryStrategy, image::PartitionImage};
 use protocol::{
     api,
     ids::{BrokerId, TopicPartition},
@@ -132,6 +132,8 @@ impl Faulted<'_> {
         // Without an ISR and an ELR, the election compares the logs of all replicas (KIP-966).
         let electable = [&state.isr[..], &state.elr[..]].concat();
         let candidates = electable.len().checked_sub(1).map_or((&state.replicas[..], 0), |it| (&electable[..], it));
+        let needs_operator = electable.is_empty()
+            && ledger.election_configs(tp).any(|config| config.unclean_recovery_strategy == RecoveryStrategy::None);
         let is_frozen = self.obstacles.iter().any(|it| it.freezes_isr && it.nodes == leader.as_slice());
         let stays = |id: &BrokerId| {
             Some(*id) == leader
@@ -145,6 +147,7 @@ impl Faulted<'_> {
             _ => false,
         });
         !ledger.is_exposed(tp)
+            && !needs_operator
             && !is_slowed
             && (!is_frozen || state.replicas.iter().all(stays))
             && leaves_core(&sets, &outside, &Vec::from_iter(self.links()))

@@ -67,6 +67,8 @@ pub struct MemberSession {
     pub assignment: Option<TopicPartitions>,
     /// Whether it has ever given up on a heartbeat, which the coordinator may handle at any later time.
     pub has_abandoned_heartbeat: bool,
+    /// Whether it has ever given up on a JoinGroup. If that arrives late, the coordinator waits in vain for a SyncGroup.
+    pub has_abandoned_join: bool,
     has_pending_heartbeat: bool,
     /// Each new generation or member epoch that it has received since it last joined with member epoch 0.
     epochs: Vec<ReceivedEpoch>,
@@ -180,6 +182,7 @@ impl MemberSession {
         match exchange.response() {
             None => {
                 self.spoke_at = now;
+                self.has_abandoned_join |= self.is_waiting && exchange.is(&[api::JOIN_GROUP]);
                 self.is_waiting |= is_delayed;
                 self.has_left |= exchange.is(&[api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch < 0);
                 if epoch == Some(0) {
@@ -216,12 +219,16 @@ impl Ledger {
         if member.is_none() && !exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) {
             return;
         }
+        let session_timeouts =
+            (exchange.generation() == Some(0)).then(|| self.property_range("group.consumer.session.timeout.ms"));
         let group = self.sessions.groups.entry(exchange.request().text("group_id").to_owned()).or_default();
         let epoch = exchange.generation().filter(|_| exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]));
         if exchange.is(&[api::JOIN_GROUP]) {
             group.on_join(exchange.request().number("session_timeout_ms").unsigned_abs() * 1_000_000, exchange);
         } else if epoch == Some(0) {
             group.on_join(self.health.timeout("group.consumer.session.timeout.ms"), exchange);
+            // The brokers may have different values.
+            session_timeouts.into_iter().for_each(|(least_ms, _)| group.add_session_timeout(least_ms * 1_000_000));
         }
         if exchange.is(&[api::JOIN_GROUP, api::LEAVE_GROUP]) || epoch.is_some_and(|epoch| epoch <= 0) {
             group.changed_at = self.now;

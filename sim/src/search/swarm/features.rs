@@ -24,7 +24,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     }),
     ("unequal-links", 65, (Quorum, 80), unequal_links),
     ("silence", 15, (Replication, 25), |draws, it| {
-        it.workloads[0].silence = TimeSpan::millis(draws.log_between("ms", 0, 1_000, 10_000))
+        it.workloads[0].silence = TimeSpan::millis(draws.log_between("ms", 0, 3_000, 12_000))
     }),
     ("weak-producer", 15, (Replication, 55), weak_producer),
     ("consume", 15, (Replication, 40), |_, it| _ = add_client(it, Consume, ORDERS)),
@@ -39,7 +39,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("small-segments", 20, (Storage, 90), |_, it| it.topics[0].properties.set("segment.bytes", 768)),
     ("compaction", 15, (Storage, 55), compaction),
     ("retention", 6, (Storage, 35), retention),
-    ("flush", 4, (Storage, 8), flush),
+    ("flush", 6, (Storage, 18), flush),
     ("log-directories", 6, (Storage, 55), log_directories),
     ("follower-fetching", 6, (Replication, 25), follower_fetching),
     ("secured", 6, (Quorum, 10), secured),
@@ -121,7 +121,10 @@ fn unequal_links(_: &KeyedRng, scenario: &mut Scenario) {
 
 /// Adds a producer without idempotence. With a short delivery timeout, it also sees rejected records.
 fn weak_producer(draws: &KeyedRng, scenario: &mut Scenario) {
-    let properties = &mut add_client(scenario, Produce, ORDERS).properties;
+    let silence = scenario.workloads[0].silence;
+    let producer = add_client(scenario, Produce, ORDERS);
+    producer.silence = silence;
+    let properties = &mut producer.properties;
     properties.set("enable.idempotence", false);
     match draws.weighted("acks", &[(1, "0"), (3, "1"), (3, "all")]) {
         "all" => properties.set("delivery.timeout.ms", draws.log_between("gives-up", 0, 500, 5_000)),
@@ -195,8 +198,9 @@ fn retention(draws: &KeyedRng, scenario: &mut Scenario) {
     }
 }
 
-fn flush(_: &KeyedRng, scenario: &mut Scenario) {
-    scenario.topics[0].properties.set("flush.messages", 1);
+fn flush(draws: &KeyedRng, scenario: &mut Scenario) {
+    let (key, value) = draws.pick("limit", 0, &[("flush.messages", 1), ("flush.ms", 300)]);
+    scenario.topics[0].properties.set(key, value);
     add_client(scenario, Consume, ORDERS);
 }
 

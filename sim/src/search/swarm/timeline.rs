@@ -4,7 +4,7 @@
 
 use super::{
     KeyedRng,
-    actions::{Action, draw_partition, target_of},
+    actions::{Action, OperationKind, draw_partition, target_of},
     draw_strength, millis, senders, with_strength,
 };
 use crate::world::faults::FaultKind;
@@ -57,16 +57,18 @@ struct StepDraw<'a> {
 
 impl StepDraw<'_> {
     fn steps(&self, action: &Action) -> Vec<TimelineStep> {
-        let Self { draws, scenario, at_ms, .. } = self;
+        let Self { draws, at_ms, .. } = self;
         match action {
-            Action::Operation(kind) => vec![TimelineStep {
-                operation: Some(kind.draw(draws, scenario, *at_ms).to_string()),
-                every: draws
-                    .chance("repeats", 0, 15)
-                    .then(|| self.time("every", 500, 3_000))
-                    .filter(|_| !self.is_long()),
-                ..self.start()
-            }],
+            Action::Operation(kind) => {
+                // A second operation may meet the first one in progress.
+                let second =
+                    Self { draws: draws.fork("second", 0), at_ms: at_ms + draws.log_between("by", 0, 2, 500), ..*self };
+                [*self]
+                    .into_iter()
+                    .chain(draws.chance("twice", 0, 30).then_some(second))
+                    .map(|it| it.operation(*kind))
+                    .collect()
+            }
             Action::Messages(kind, traffic) => {
                 // Some APIs are sent only at the start, or rarely.
                 let is_lasting = draws.chance("lasting", 0, 15);
@@ -93,8 +95,14 @@ impl StepDraw<'_> {
         }
     }
 
-    fn is_long(&self) -> bool {
-        millis(self.scenario.duration) > 3 * super::DURATION_MS.1
+    fn operation(&self, kind: OperationKind) -> TimelineStep {
+        // Each repetition adds a client's host, of which a long run would get too many.
+        let repeats = self.draws.chance("repeats", 0, 15) && millis(self.scenario.duration) <= 3 * super::DURATION_MS.1;
+        TimelineStep {
+            operation: Some(kind.draw(&self.draws, self.scenario, self.at_ms).to_string()),
+            every: repeats.then(|| self.time("every", 500, 3_000)),
+            ..self.start()
+        }
     }
 
     fn time(&self, key: &str, least_ms: u64, most_ms: u64) -> TimeSpan {

@@ -265,6 +265,7 @@ impl<'a> ErrorResponse<'a> {
         member.has_left
             || is_rejoining
             || member.is_static
+            || member.has_abandoned_join && ledger.now >= member.appeared_at + timeout
             || member.unsynced_since.is_some_and(|at| ledger.now >= at + timeout)
             || member.confirmed_at.is_none_or(|at| ledger.now >= at + timeout || leads_since >= at)
             || last.is_some_and(|current| !current.pending_revocation.is_empty())
