@@ -7,10 +7,7 @@ use gregor_sim::{
         Scenario, TimeSpan, TimelineStep,
         fault::{self, TargetKind},
     },
-    world::{
-        faults,
-        faults::{FaultKind, hold},
-    },
+    world::{faults, faults::FaultKind},
 };
 
 /// A producer and a consumer on a topic with small segments and time-based retention, so that clocks and closed
