@@ -33,6 +33,8 @@ const DRAIN_STALL_TIMEOUT_NS: u64 = 15_000_000_000;
 /// How long a node may take to stop. It exceeds the sum of a controlled shutdown and the longest request that a node
 /// serves.
 const NODE_STOP_TIMEOUT_NS: u64 = 90_000_000_000;
+/// About what a record adds to its value if it is alone in its batch.
+const RECORD_OVERHEAD_BYTES: f64 = 80.0;
 
 /// Why the liveness checks ended early: the reason for a liveness failure, or `None` if the run has failed
 /// otherwise, as by an invariant violation, or cannot be judged.
@@ -145,13 +147,45 @@ impl Runner {
                 self.elect_unclean_leaders(operator_acted);
                 (elects_at, operator_acted) = (Some(now_ns() + operator_delay), true);
             }
-            self.tick_or_fail(began_at + operator_delay + settles_within, || why).await?;
+            let deadline = began_at + operator_delay + settles_within;
+            if now_ns() >= deadline
+                && let Some(overload) = self.scenario.topics.iter().find_map(|topic| self.overload(topic))
+            {
+                self.setup_error = Some(format!("{why}, and {overload}"));
+                return Err(None);
+            }
+            self.tick_or_fail(deadline, || why).await?;
         }
         let (took, deadline) = (Duration::from_nanos(now_ns() - began_at), now_ns() + OFFLINE_AFTER_NS);
         while now_ns() < deadline && self.cluster.ledger().image.partitions().any(|(_, state)| state.leader.is_none()) {
             self.tick_or_fail(u64::MAX, String::new).await?;
         }
         Ok(took)
+    }
+
+    /// Describes an under-replicated topic that gets more than half of what a follower in another rack can fetch. Such a
+    /// follower catches up late or never in any cluster, so a missed deadline shows no bug.
+    fn overload(&self, topic: &TopicSpec) -> Option<String> {
+        let (cluster, ledger) = (&self.scenario.cluster, self.cluster.ledger());
+        let mut partitions = ledger.image.topics().filter(|it| *it.name == *topic.name).flat_map(partitions_of);
+        partitions.find(|(_, _, state)| state.leader.is_some() && state.isr.len() < state.replicas.len())?;
+        let writes = |load: &&Workload| load.kind.produces() && load.topic == topic.name;
+        let bytes_per_s = |load: &Workload| {
+            let record = f64::from(load.record_bytes.unwrap_or(0)) + RECORD_OVERHEAD_BYTES;
+            f64::from(load.clients) * f64::from(load.rate_per_s) * record / f64::from(topic.partitions)
+        };
+        let written: f64 = self.scenario.workloads.iter().filter(writes).map(bytes_per_s).sum();
+        let key = ["replica.fetch.max.bytes", "replica.fetch.response.max.bytes"]
+            .into_iter()
+            .min_by_key(|key| cluster.longest(key))?;
+        let fetched = cluster.longest(key) as f64 / (2.0 * cluster.rack_delay.0.as_secs_f64());
+        (2.0 * written > fetched).then(|| {
+            format!(
+                "a partition of {} gets about {written:.0} bytes/s, while a follower in another rack fetches about \
+                 {fetched:.0}: raise '{key}', or lower 'rate_per_s' or 'rack_delay'",
+                topic.name
+            )
+        })
     }
 
     /// Waits until every live producer has a new record acknowledged in each partition of its topic, every group has

@@ -317,7 +317,8 @@ mod tests {
 
     #[test]
     fn shrinker_removes_everything_irrelevant_to_failure() {
-        let busy = (0..).map(swarm::scenario).find(|one| one.timeline.len() > 12 && faults_of(one).contains(&"loss"));
+        let is_large = |one: &Scenario| one.timeline.len() > 12 && one.cluster.brokers >= 3;
+        let busy = (0..).map(swarm::scenario).find(|one| is_large(one) && faults_of(one).contains(&"loss"));
         let fails = |one: &Scenario| faults_of(one).contains(&"loss") && !one.workloads.is_empty();
         let small = shrunk(busy.expect("some seed generates a matching scenario"), fails).best;
         assert_eq!((faults_of(&small), small.workloads.len()), (vec!["loss"], 1));

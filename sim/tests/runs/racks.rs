@@ -39,3 +39,20 @@ fn replicas_span_both_sides_only_when_brokers_have_racks() {
     let failure = without_racks.failure.expect("some partition has both replicas on one side");
     assert!(failure.what.contains("are on one side"), "{}", failure.what);
 }
+
+#[test]
+fn followers_that_cannot_keep_up_are_a_mistake_of_the_scenario() {
+    let scenario = r#"
+        title = "Small fetches over a long distance"
+        duration = "30s"
+        topic = [{ name = "orders" }]
+        workload = [{ kind = "produce", topic = "orders", record_bytes = 1000, rate_per_s = 50, properties.acks = 1 }]
+        [cluster]
+        racks = ["a", "b", "c"]
+        rack_delay = "100ms"
+        properties = { replica.fetch.max.bytes = 1024, replica.lag.time.max.ms = 5000 }
+    "#;
+    let run = service::run(scenario, 1, async |_| Ok(())).expect("the scenario is valid");
+    let failure = run.failure.expect("the followers stay out of the ISR");
+    assert!(failure.what.contains("fetches about 5120: raise 'replica.fetch.max.bytes'"), "{}", failure.what);
+}
