@@ -79,7 +79,7 @@ pub const ALL: &[Mutant] = &[
         name: "hw-advance-unnoticed",
         source: "KAFKA-13091",
         about: "an ISR shrink advances the high watermark without completing delayed requests",
-        expected: &["progress_under_minority_fault", "settles"],
+        expected: &["progress_under_minority_fault", "settles", "follower_high_watermark_is_committed"],
         seeds_max: 1000,
     },
     Mutant {

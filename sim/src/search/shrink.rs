@@ -116,7 +116,7 @@ impl Shrinker {
 /// Shortens the run, and drops the steps that would start after its new end.
 fn shorter(base: &Scenario) -> Vec<Scenario> {
     let shortened = |per_cent: u32| {
-        let lasts = TimeSpan((base.duration.0 * per_cent / 100).max(Duration::from_secs(1)));
+        let lasts = TimeSpan(rounded(base.duration.0 * per_cent / 100).max(Duration::from_secs(1)));
         let timeline = base.timeline.iter().filter(|step| step.at.is_none_or(|at| at < lasts)).cloned().collect();
         Scenario { duration: lasts, timeline, ..base.clone() }
     };

@@ -6,7 +6,7 @@
 use super::{
     Focus, KeyedRng, configs,
     features::records_per_s,
-    senders::{self, Traffic},
+    senders::{self, UsedApi},
     transactions::INITIAL_VERSION,
 };
 use crate::world::faults::{self, FaultKind};
@@ -29,7 +29,7 @@ pub enum Action {
     /// A fault of nodes, links or clients.
     Fault(&'static FaultKind),
     /// A fault of the messages of one API.
-    Messages(&'static FaultKind, Traffic),
+    Messages(&'static FaultKind, UsedApi),
     /// An admin operation.
     Operation(OperationKind),
 }

@@ -132,7 +132,7 @@ fn has_several_controllers(scenario: &Scenario) -> bool {
 
 /// An API that has traffic in a scenario.
 #[derive(Clone)]
-pub struct Traffic {
+pub struct UsedApi {
     /// The name of the API.
     pub api: &'static str,
     /// The selectors of its senders.
@@ -141,7 +141,7 @@ pub struct Traffic {
     sender: Sender,
 }
 
-impl Traffic {
+impl UsedApi {
     /// Returns how often to choose this API. Those that change a coordinator's state are sent by few scenarios.
     fn weight(&self) -> u64 {
         const OF_COORDINATORS: [&str; 7] =
@@ -156,7 +156,7 @@ impl Traffic {
     }
 }
 
-fn traffic(scenario: &Scenario) -> Vec<Traffic> {
+fn traffic(scenario: &Scenario) -> Vec<UsedApi> {
     let of_row = |(key, sender): (ApiKey, Sender)| {
         let senders: Vec<String> = match sender {
             Nodes(selector) => vec![selector.into()],
@@ -166,7 +166,7 @@ fn traffic(scenario: &Scenario) -> Vec<Traffic> {
                 sending.map(|(number, _)| format!("client {number}")).collect()
             }
         };
-        Some(Traffic { api: api::find(key)?.name, senders, key, sender }).filter(|it| !it.senders.is_empty())
+        Some(UsedApi { api: api::find(key)?.name, senders, key, sender }).filter(|it| !it.senders.is_empty())
     };
     SENDERS
         .iter()
@@ -176,21 +176,21 @@ fn traffic(scenario: &Scenario) -> Vec<Traffic> {
         .collect()
 }
 
-fn draw_among(draws: &KeyedRng, scenario: &Scenario, is_wanted: impl Fn(&Traffic) -> bool) -> Option<Traffic> {
+fn draw_among(draws: &KeyedRng, scenario: &Scenario, is_wanted: impl Fn(&UsedApi) -> bool) -> Option<UsedApi> {
     let all = traffic(scenario);
     let weights: Vec<_> = all.iter().filter(|it| is_wanted(it)).map(|it| (it.weight(), it)).collect();
     (!weights.is_empty()).then(|| draws.weighted("api", &weights).clone())
 }
 
 /// Draws the API for a fault of messages.
-pub fn draw(draws: &KeyedRng, scenario: &Scenario, fault: &FaultKind) -> Traffic {
-    let is_possible = |it: &Traffic| fault.name != hold::LATE.name || !HANDSHAKES.contains(&it.key);
+pub fn draw(draws: &KeyedRng, scenario: &Scenario, fault: &FaultKind) -> UsedApi {
+    let is_possible = |it: &UsedApi| fault.name != hold::LATE.name || !HANDSHAKES.contains(&it.key);
     draw_among(draws, scenario, is_possible).expect("every cluster has heartbeats")
 }
 
 /// Draws an API that a client other than a tenant sends on an open connection.
 pub fn draw_client_api(draws: &KeyedRng, scenario: &Scenario) -> Option<&'static str> {
-    let is_observed = |it: &Traffic| !matches!(it.sender, Clients([Tenant]) | Nodes(_) | NodesIf(..));
+    let is_observed = |it: &UsedApi| !matches!(it.sender, Clients([Tenant]) | Nodes(_) | NodesIf(..));
     draw_among(draws, scenario, |it| is_observed(it) && !HANDSHAKES.contains(&it.key)).map(|it| it.api)
 }
 
