@@ -171,7 +171,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         &[E::InvalidTxnState, E::TransactionAbortable],
         &[TransactionEnded, OlderProducerEpoch, NotCommitting, LostTransaction],
     ),
-    (&[E::ConcurrentTransactions], &[TransactionChanging, NotCommitting, LostTransaction]),
+    (&[E::ConcurrentTransactions], &[TransactionChanging, NotCommitting, FormerLeader, LostTransaction]),
     (&[E::TransactionalIdNotFound], &[AnswerOf(&[api::DESCRIBE_TRANSACTIONS])]),
     (&[E::OperationNotAttempted], &[AnswerOf(&[api::ADD_PARTITIONS_TO_TXN])]),
     // Permissions and quotas.
