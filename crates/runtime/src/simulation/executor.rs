@@ -40,6 +40,8 @@ pub(super) enum ScheduledAction {
     Deliver { connection: u64, end: u8 },
     /// Completes a handshake, so that the connection can be accepted.
     Establish { connection: u64 },
+    /// Retransmits the packets that an endpoint of a connection has lost.
+    Retransmit { connection: u64, end: u8 },
     /// Checks the retransmission timeout at an endpoint of a connection.
     RetransmitTimeout { connection: u64, end: u8 },
 }
@@ -267,6 +269,7 @@ impl Simulation {
                     ScheduledAction::Poll(id) => self.poll(id),
                     ScheduledAction::Deliver { connection, end } => self.deliver(connection, usize::from(end)),
                     ScheduledAction::Establish { connection } => self.establish(connection),
+                    ScheduledAction::Retransmit { connection, end } => self.retransmit(connection, usize::from(end)),
                     ScheduledAction::RetransmitTimeout { connection, end } => {
                         self.time_out(connection, usize::from(end))
                     }

@@ -144,10 +144,7 @@ fn for_each_endpoint(
 
 /// Configures one direction of a link. Packets in flight keep their arrival times.
 pub fn set_link(from: NodeId, to: NodeId, config: LinkConfig) {
-    sim(|sim| {
-        sim.net.borrow_mut().links.get(from, to).config = config;
-        release(sim, from, to, 3 * SECOND);
-    });
+    sim(|sim| sim.net.borrow_mut().links.get(from, to).config = config);
 }
 
 /// Returns the configuration of one direction of a link.
@@ -209,9 +206,6 @@ pub fn heal_all() {
 
 /// Sends the held packets after a random wait below `wait_max` nanoseconds, and delivers the held acknowledgements.
 fn release(sim: &Simulation, from: NodeId, to: NodeId, wait_max: u64) {
-    if sim.net.borrow_mut().links.get(from, to).state != link::LinkState::Open {
-        return;
-    }
     for_each_endpoint(
         sim,
         |net| net.sending(from, to),
@@ -289,6 +283,11 @@ impl Simulation {
                 }
             }
         });
+    }
+
+    /// Retransmits the packets that the endpoint `end` has lost.
+    pub(super) fn retransmit(&self, id: u64, end: usize) {
+        with_connection(self, id, |connection, ctx| connection.retransmit(ctx, end));
     }
 
     /// Handles the retransmission timeout of the endpoint `end`.

@@ -136,6 +136,27 @@ fn connection_fails_after_retransmission_timeout() {
 }
 
 #[test]
+fn lost_packet_arrives_with_first_retransmission_after_loss_ends() {
+    run(1, || async {
+        let server = echo_server().await;
+        let mut stream = connect().await.unwrap();
+        let mut late = 0;
+        for _ in 0..20 {
+            net::set_link(HARNESS, server, LinkConfig { loss: 900, ..LinkConfig::default() });
+            stream.send(b"x", &[]).await.unwrap();
+            if read_within(&mut stream, ms(1_000)).await.is_err() {
+                net::set_link(HARNESS, server, LinkConfig::default());
+                // The retransmissions are due 200, 600 and 1,400 ms after the send.
+                let (read, took) = timed(read_exactly(&mut stream, 1)).await;
+                assert!(read.is_ok() && (ms(390)..ms(410)).contains(&took), "{took:?}");
+                late += 1;
+            }
+        }
+        assert!(late > 0);
+    });
+}
+
+#[test]
 fn packet_loss_delays_and_total_loss_blocks_link() {
     run(1, || async {
         let server = echo_server().await;

@@ -2,11 +2,12 @@
 
 mod closing;
 
-use super::{RETRANSMIT_TIMEOUT_NS, link::Links};
+use super::{MILLI, RETRANSMIT_TIMEOUT_NS, SECOND, link::Links};
 use crate::{
     observe::{NodeId, fold, name_hash},
     simulation::{
         context::{ProcessId, Simulation},
+        earliest_send_time,
         executor::ScheduledAction,
         random::{between, draw, prf},
         trace::{NetworkEvent, NetworkEventKind},
@@ -26,6 +27,9 @@ pub(super) const WINDOW: usize = 256 << 10;
 const PACKET: usize = 64 << 10;
 /// The sentinel arrival time of a packet that the link does not currently deliver.
 pub(super) const HELD: u64 = u64::MAX;
+/// The bounds of the time between a loss and its retransmission: Linux's `TCP_RTO_MIN` and `TCP_RTO_MAX`.
+const BACKOFF_MIN_NS: u64 = 200 * MILLI;
+const BACKOFF_MAX_NS: u64 = 120 * SECOND;
 
 /// The wake-ups and trace events of a network operation, deferred until the network is no longer borrowed.
 #[derive(Default)]
@@ -82,6 +86,10 @@ struct Flow {
     reset_sent: bool,
     /// The time since which the sender has received no acknowledgement for outstanding data.
     unacked_since: Option<u64>,
+    /// The wait after the last packet if it was lost, and otherwise 0. It doubles with each loss in a row.
+    backoff_ns: u64,
+    /// The time at which the held segments are sent again, if a loss holds them.
+    retransmits_at: Option<u64>,
 }
 
 struct Endpoint {
@@ -248,12 +256,52 @@ impl Connection {
         prf(self.key, &[to as u64, flow.packets])
     }
 
-    /// Returns the arrival time of a packet sent now, which is never before that of an earlier packet.
+    /// Returns the arrival time of a packet sent now, which is never before that of an earlier packet. A lost packet is
+    /// held until its retransmission, and so are those behind it.
     fn arrival(&mut self, ctx: &mut NetContext<'_>, to: usize, bytes: usize, key: u64) -> u64 {
-        let at = ctx.links.arrival(ctx.sim, self.node(1 - to), self.node(to), bytes as u64, key).unwrap_or(HELD);
+        let (sender, receiver) = (self.node(1 - to), self.node(to));
         let flow = &mut self.flows[to];
+        if flow.last_at == HELD {
+            return HELD;
+        }
+        if ctx.links.loses(ctx.sim, sender, receiver, key) {
+            flow.backoff_ns = (2 * flow.backoff_ns).clamp(BACKOFF_MIN_NS, BACKOFF_MAX_NS);
+            let at = earliest_send_time(sender) + flow.backoff_ns;
+            (flow.last_at, flow.retransmits_at) = (HELD, Some(at));
+            let action = ScheduledAction::Retransmit { connection: ctx.id, end: (1 - to) as u8 };
+            ctx.sim.executor.borrow_mut().push(at, key, action);
+            return HELD;
+        }
+        (flow.backoff_ns, flow.retransmits_at) = (0, None);
+        let at = ctx.links.arrival(ctx.sim, sender, receiver, bytes as u64, key).unwrap_or(HELD);
         flow.last_at = flow.last_at.max(at.saturating_add(flow.departs_at.saturating_sub(ctx.sim.now.get())));
         flow.last_at
+    }
+
+    /// Sends the packets that `from` has lost again, unless the reopening of the link has already done so.
+    pub(super) fn retransmit(&mut self, ctx: &mut NetContext<'_>, from: usize) {
+        let to = 1 - from;
+        if self.flows[to].retransmits_at.take_if(|at| *at <= ctx.sim.now.get()).is_some() {
+            self.send_held(ctx, to, 0);
+        }
+    }
+
+    /// Sends the held segments as one packet, which takes `wait` nanoseconds longer than usual.
+    fn send_held(&mut self, ctx: &mut NetContext<'_>, to: usize, wait: u64) {
+        if self.flows[to].last_at != HELD || self.ends[to].powered_off {
+            return;
+        }
+        let before = self.flows[to].segments.iter().rev().find(|segment| segment.at != HELD);
+        self.flows[to].last_at = before.map_or(0, |segment| segment.at);
+        let key = self.next_packet_key(to);
+        let at = self.arrival(ctx, to, self.flows[to].in_flight, key);
+        if at != HELD {
+            let at = at + wait;
+            let flow = &mut self.flows[to];
+            (flow.last_at, flow.unacked_since) = (at, None);
+            flow.segments.iter_mut().filter(|segment| segment.at == HELD).for_each(|segment| segment.at = at);
+            self.schedule_delivery(ctx, to, at);
+        }
     }
 
     /// Keeps the packets that `from` sends in the network until the time `until`.

@@ -1,6 +1,6 @@
 //! A one-way link between two nodes, with its latency, packet loss and bandwidth.
 
-use super::{MILLI, SECOND};
+use super::SECOND;
 use crate::{
     observe::{NodeId, name_hash},
     simulation::{
@@ -29,8 +29,7 @@ pub struct LinkConfig {
     /// The maximum random delay that is added to each packet.
     pub jitter: Duration,
     /// The packet loss in parts per thousand. A loss appears as a delay, because the kernel retransmits after 200 ms,
-    /// 400 ms and so on. A packet that is lost fifteen times is held as on a blocked link, so the connection can time
-    /// out.
+    /// 400 ms and so on, until the connection times out. Each retransmission meets the loss of its own time.
     pub loss: u32,
     /// The bandwidth in bytes per second, shared by all connections on the link; `None` is unlimited.
     pub bandwidth: Option<u64>,
@@ -62,10 +61,6 @@ pub(super) struct Link {
 #[derive(Default)]
 pub(super) struct Links(Vec<Vec<Link>>);
 
-const RETRANSMISSION: u64 = 200 * MILLI;
-const RETRANSMISSION_MAX: u64 = 120 * SECOND;
-const RETRANSMISSIONS: u64 = 15;
-
 impl Links {
     pub(super) fn add_node(&mut self) {
         let new = || Link { config: LinkConfig::default(), state: LinkState::Open, free_at: 0 };
@@ -91,10 +86,20 @@ impl Links {
             .collect()
     }
 
-    /// Returns the arrival time of a packet sent now, or `None` if it does not arrive. `key` is the packet's key for
-    /// random draws.
-    pub(super) fn arrival(&mut self, sim: &Simulation, from: NodeId, to: NodeId, bytes: u64, key: u64) -> Option<u64> {
+    /// Returns whether an open link loses a packet sent now. `key` is the packet's key for random draws.
+    pub(super) fn loses(&self, sim: &Simulation, from: NodeId, to: NodeId, key: u64) -> bool {
         const LOSS: u64 = name_hash("net.loss");
+        let loss = u64::from(self.0[from.0 as usize][to.0 as usize].config.loss);
+        loss > 0 && from != to && self.is_open(from, to) && chance(prf(sim.seed, &[LOSS, key]), loss)
+    }
+
+    /// Returns the arrival time of a SYN or of its reply, or `None` if the client has to send another SYN.
+    pub(super) fn syn_arrival(&mut self, sim: &Simulation, from: NodeId, to: NodeId, key: u64) -> Option<u64> {
+        if self.loses(sim, from, to, key) { None } else { self.arrival(sim, from, to, 0, key) }
+    }
+
+    /// Returns the arrival time of a packet that is sent now and not lost, or `None` if the link is not open.
+    pub(super) fn arrival(&mut self, sim: &Simulation, from: NodeId, to: NodeId, bytes: u64, key: u64) -> Option<u64> {
         const DELAY: u64 = name_hash("net.delay");
         const JITTER: u64 = name_hash("net.jitter");
         let mut at = earliest_send_time(from);
@@ -105,13 +110,7 @@ impl Links {
         if link.state != LinkState::Open {
             return None;
         }
-        let LinkConfig { delay, jitter, loss, bandwidth } = link.config;
-        let lost = |attempt: &u64| loss > 0 && chance(prf(sim.seed, &[LOSS, key, *attempt]), u64::from(loss));
-        let losses = (0..RETRANSMISSIONS).take_while(lost).count() as u64;
-        if losses == RETRANSMISSIONS {
-            return None;
-        }
-        at += (0..losses).map(|attempt| (RETRANSMISSION << attempt).min(RETRANSMISSION_MAX)).sum::<u64>();
+        let LinkConfig { delay, jitter, bandwidth, .. } = link.config;
         if let Some(bandwidth) = bandwidth {
             let transmission = u128::from(bytes) * u128::from(SECOND) / u128::from(bandwidth.max(1));
             at = at.max(link.free_at) + u64::try_from(transmission).unwrap_or(SECOND * 1_000_000);

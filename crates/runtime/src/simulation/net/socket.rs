@@ -99,7 +99,7 @@ pub async fn connect(process: ProcessId, address: &str) -> io::Result<(SimReadHa
     for (attempt, retry) in (0..).zip(CONNECT_RETRIES) {
         let next_try = super::super::now_ns() + retry * super::SECOND;
         let key = prf(number, &[attempt]);
-        let arrives = sim(|sim| sim.net.borrow_mut().links.arrival(sim, process.node, target, 0, prf(key, &[1])));
+        let arrives = sim(|sim| sim.net.borrow_mut().links.syn_arrival(sim, process.node, target, prf(key, &[1])));
         if let Some(at) = arrives {
             sleep_until_ns(at).await;
             check_alive()?;
@@ -140,7 +140,7 @@ impl Network {
             let nodes = sim.nodes.borrow();
             (nodes[target.0 as usize].powered, nodes[process.node.0 as usize].ip)
         };
-        let reply = self.links.arrival(sim, target, process.node, 0, prf(key, &[2])).filter(|_| powered);
+        let reply = self.links.syn_arrival(sim, target, process.node, prf(key, &[2])).filter(|_| powered);
         let Some(reply_at) = reply else { return SynResult::Lost };
         let event = |kind, connection| NetworkEvent {
             kind,
@@ -155,7 +155,7 @@ impl Network {
             effects.events.push((target, event(NetworkEventKind::Refused, 0)));
             return SynResult::Refused { reply_at };
         };
-        // The client's final ACK takes one more trip to the server.
+        // The client's final ACK takes one more trip to the server. Its loss would not matter: data repeats it.
         let established = self.links.arrival(sim, process.node, target, 0, prf(key, &[3]));
         let Some(established) = established.filter(|_| listener.backlog.len() < BACKLOG) else {
             return SynResult::Lost;

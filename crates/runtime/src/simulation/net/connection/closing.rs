@@ -141,19 +141,7 @@ impl Connection {
     /// delivers acknowledgements.
     pub(in crate::simulation::net) fn release(&mut self, ctx: &mut NetContext<'_>, end: usize, wait: u64) {
         let to = 1 - end;
-        if self.flows[to].last_at == HELD && !self.ends[to].powered_off {
-            let before = self.flows[to].segments.iter().rev().find(|segment| segment.at != HELD);
-            self.flows[to].last_at = before.map_or(0, |segment| segment.at);
-            let key = self.next_packet_key(to);
-            let at = self.arrival(ctx, to, self.flows[to].in_flight, key);
-            if at != HELD {
-                let at = at + wait;
-                let flow = &mut self.flows[to];
-                (flow.last_at, flow.unacked_since) = (at, None);
-                flow.segments.iter_mut().filter(|segment| segment.at == HELD).for_each(|segment| segment.at = at);
-                self.schedule_delivery(ctx, to, at);
-            }
-        }
+        self.send_held(ctx, to, wait);
         if !self.ends[end].powered_off {
             // The acknowledgements from `end` use the same link as its data.
             let flow = &mut self.flows[end];
