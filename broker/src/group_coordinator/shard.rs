@@ -59,7 +59,7 @@ impl CoordinatorShard for GroupShard {
         loader.records += 1;
         if batch.is_transactional() {
             loader.groups.load_transactional(batch.producer_id, record);
-        } else {
+        } else if !record.is_no_op() {
             loader.orphan_tombstones += u64::from(value.is_none() && !loader.groups.has_loaded(record.group()));
             loader.groups.load(record);
         }

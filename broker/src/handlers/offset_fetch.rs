@@ -1,4 +1,10 @@
 //! OffsetFetch (9): returns the committed offsets of groups (several groups per request: KIP-709).
+//!
+//! A coordinator that has not learned of its successor has old offsets. A transactional application that resumed from
+//! them would process its input twice, and nothing would fence it, because its producer epoch is current. A fetch with
+//! `require_stable` therefore goes through the log (Ongaro's dissertation on Raft, section 6.4): it appends a record
+//! that changes nothing, which only the true leader can commit. It is thus as available as an offset commit. Kafka
+//! responds from memory, as gregor does without `require_stable`.
 
 use super::{
     Services,
@@ -7,15 +13,16 @@ use super::{
     view::text,
 };
 use crate::event::OffsetsAction;
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use groups::{
     ids::{MemberEpoch, MemberId},
     offsets::{GroupOffsets, PendingOffsets},
     record::{CommittedOffset, Record},
 };
 use protocol::{
+    coordinator::Effects,
     error_code::ErrorCode,
-    ids::{LeaderEpoch, Offset, PartitionIndex},
+    ids::{LeaderEpoch, Offset, PartitionIndex, TopicPartition},
     messages::{
         GroupId, OffsetFetchRequest, OffsetFetchResponse, StrBytes, TopicName,
         offset_fetch_response::{
@@ -26,7 +33,7 @@ use protocol::{
     },
 };
 use requests::authorizer::{AclOperation, Resource};
-use runtime::reachable;
+use runtime::{mutated, reachable};
 use std::sync::Arc;
 
 /// The first version with several groups per request.
@@ -40,13 +47,16 @@ type PartitionFilter = Option<Vec<(TopicName, Vec<i32>)>>;
 /// The committed offset or the error of each partition, by topic.
 type FetchedOffsets = Vec<(TopicName, Vec<(i32, Result<Option<CommittedOffset>, ErrorCode>)>)>;
 
+/// The shards to which one request has appended a no-op. Its later reads of them wait for that record too.
+type ProbedShards = SortedSet<(TopicPartition, LeaderEpoch)>;
+
 /// Responds once the state that it read is below the high watermark. A partition without a committed offset gets offset
 /// -1 and no error. With `require_stable`, one for which an open transaction has a pending offset gets
 /// `UNSTABLE_OFFSET_COMMIT`, and the client retries (KIP-447).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: OffsetFetchRequest) -> HandlerResult {
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
-        let require_stable = request.require_stable;
+        let (require_stable, probed) = (request.require_stable, &mut ProbedShards::new());
         let response = || OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_time_ms());
         if context.api_version >= GROUPS_SINCE {
             let mut groups = Vec::with_capacity(request.groups.len());
@@ -57,7 +67,8 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
                 let member = group.member_id.as_ref().map(|member| MemberId::from(member.as_str()));
                 let member_and_epoch = (member, MemberEpoch(group.member_epoch));
                 let fetched =
-                    fetch(&services, &context, &group.group_id, &topics, member_and_epoch, require_stable).await;
+                    fetch(&services, &context, &group.group_id, &topics, member_and_epoch, require_stable, probed)
+                        .await;
                 groups.push(group_result(group.group_id, fetched));
             }
             return context.respond(&response().with_groups(groups));
@@ -65,9 +76,9 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         let topics = request
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>());
+        let no_member = (None, MemberEpoch(-1));
         let (fetched, error) =
-            match fetch(&services, &context, &request.group_id, &topics, (None, MemberEpoch(-1)), require_stable).await
-            {
+            match fetch(&services, &context, &request.group_id, &topics, no_member, require_stable, probed).await {
                 Ok(fetched) => (fetched, ErrorCode::None),
                 // Versions without a group-level error code return the error for each partition.
                 Err(error) if context.api_version < GROUP_ERROR_SINCE => (with_error(&topics, error), ErrorCode::None),
@@ -88,8 +99,11 @@ async fn fetch(
     requested: &PartitionFilter,
     (member, epoch): (Option<MemberId>, MemberEpoch),
     require_stable: bool,
+    probed: &mut ProbedShards,
 ) -> Result<FetchedOffsets, ErrorCode> {
     let shard = shard_for(services, context, AclOperation::Describe, group.as_str())?;
+    let shard_id = (shard.context().tp, shard.context().leader_epoch);
+    let probes = mutated!("deposed-coordinator-serves-offsets", require_stable && !probed.contains(&shard_id), false);
     let pending = shard.execute(|groups, _| {
         let checked = groups.check_fetch(group.as_str(), member.as_ref(), epoch);
         let mut fetched = checked.map(|()| collect_offsets(groups.offsets_of(group.as_str()), requested));
@@ -101,8 +115,11 @@ async fn fetch(
             }
             shard.context().report(|| OffsetsAction::Fetched { require_stable, offsets: to_records(group, fetched) });
         }
-        (fetched, Default::default())
+        (fetched, Effects { records: Vec::from_iter(probes.then(Record::no_op)), responses: Vec::new() })
     });
+    if probes && pending.is_ok() {
+        probed.insert(shard_id);
+    }
     let mut fetched = committed(services, pending).await??;
     let Some(requested) = requested else {
         fetched.retain(|(name, _)| context.is_authorized(AclOperation::Describe, Resource::Topic(name.as_str())));
@@ -121,7 +138,7 @@ fn collect_offsets(offsets: Option<&GroupOffsets>, requested: &PartitionFilter) 
     let topic_offsets = |name: &str| offsets.and_then(|topics| topics.get(name)).unwrap_or(&empty);
     match requested {
         Some(topics) => {
-            let mut seen = collections::SortedSet::new();
+            let mut seen = SortedSet::new();
             let topic = |(name, partitions): &(TopicName, Vec<i32>)| {
                 let committed = topic_offsets(name.as_str());
                 let fetched = |index: &i32| (*index, Ok(committed.get(&PartitionIndex(*index)).cloned()));

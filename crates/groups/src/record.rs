@@ -12,6 +12,9 @@ mod codec;
 
 pub use protocol::coordinator::wire::RecordError;
 
+/// The group id in the key of [`Record::no_op`].
+const NO_OP_GROUP: &str = "__no_op";
+
 /// A set of partitions, grouped by topic id.
 pub type TopicPartitions = SortedMap<TopicId, SortedSet<PartitionIndex>>;
 
@@ -98,6 +101,17 @@ pub enum Record {
 
 #[instrumentation::mutate]
 impl Record {
+    /// Returns a record that changes nothing, and that a coordinator commits to prove that it has no successor. It is
+    /// the tombstone of an obsolete type, which every version reads, and has a fixed key, so compaction keeps only one.
+    pub fn no_op() -> Self {
+        Self::PartitionMetadata { group: NO_OP_GROUP.into() }
+    }
+
+    /// Returns whether this is [`Self::no_op`], which belongs to no group and can be in any partition.
+    pub fn is_no_op(&self) -> bool {
+        matches!(self, Self::PartitionMetadata { group } if **group == *NO_OP_GROUP)
+    }
+
     /// Returns the id of the group that the record belongs to.
     pub fn group(&self) -> &GroupId {
         match self {

@@ -153,6 +153,13 @@ const ALL: &[Difference] = &[
         kafka: "ignores it only with transaction.version=2, and otherwise ends the next transaction",
         treatment: NotModelled(&[TRANSACTIONAL, &["late-requests", "clog"]]),
     },
+    // `GroupCoordinatorService.fetchOffsets`.
+    Difference {
+        subject: "a fetch of stable offsets from a coordinator that cannot commit",
+        gregor: "lets the client retry",
+        kafka: "responds, with old offsets if the coordinator has been replaced",
+        treatment: NotModelled(&[TRANSACTIONAL, &["isolate", "heartbeat-cut"]]),
+    },
     // `Sender.completeBatch`, `RecordAccumulator.splitAndReenqueue`.
     Difference {
         subject: "a batch of several records above max.message.bytes",

@@ -135,4 +135,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["stale_requests_are_rejected"],
         seeds_max: 500,
     },
+    Mutant {
+        name: "deposed-coordinator-serves-offsets",
+        source: "KIP-447",
+        about: "a group coordinator returns stable offsets without proof that it has no successor",
+        expected: &["group_offsets_advance", "offset_commits_are_durable"],
+        seeds_max: 3000,
+    },
 ];

@@ -218,7 +218,7 @@ impl Check for GroupStateIsValid {
             AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records })
                 if ledger.groups.is_latest(*partition, *leader_epoch) =>
             {
-                let changes = records.iter().filter(|record| !matches!(record, Record::Offset { .. }));
+                let changes = records.iter().filter(|it| !matches!(it, Record::Offset { .. }) && !it.is_no_op());
                 for name in changes.map(Record::group).collect::<SortedSet<_>>() {
                     if let Some(what) = self.wrong_batch(ledger, name, *base_offset, *end) {
                         self.verdict(ledger, name, what)?;
