@@ -41,9 +41,13 @@ pub(super) enum PlacementError {
 }
 
 /// Returns the registered brokers that are not in controlled shutdown (`BrokerHeartbeatManager.usableBrokers`).
+/// That ends when the broker is fenced (`BrokerHeartbeatManager.touch`), although its registration keeps the flag. A
+/// topic can therefore have a replica on a stopped broker, as on a crashed one.
 #[instrumentation::mutate]
 pub(super) fn usable_brokers(image: &Image) -> Vec<UsableBroker> {
-    let staying = image.brokers().filter(|(_, broker)| !broker.controlled_shutdown);
+    let staying = image.brokers().filter(|(_, broker)| {
+        !broker.controlled_shutdown || runtime::mutated!("stopped-broker-gets-no-replica", broker.fenced, false)
+    });
     staying.map(|(id, broker)| UsableBroker { id, rack: broker.rack.clone(), fenced: broker.fenced }).collect()
 }
 

@@ -152,4 +152,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["operations_take_effect"],
         seeds_max: 500,
     },
+    Mutant {
+        name: "stopped-broker-gets-no-replica",
+        source: "BrokerHeartbeatManager.touch",
+        about: "a broker that has completed its controlled shutdown does not count for a new topic's replicas",
+        expected: &["errors_are_justified", "progress_under_minority_fault"],
+        seeds_max: 2000,
+    },
 ];

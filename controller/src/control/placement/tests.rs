@@ -66,6 +66,8 @@ fn usable_brokers_include_fenced_broker_but_none_in_controlled_shutdown() {
     fixture.request_shutdown(3);
     let usable: Vec<_> = usable_brokers(&fixture.image).iter().map(|broker| (broker.id.0, broker.fenced)).collect();
     assert_eq!(usable, [(1, false), (2, true)]);
+    fixture.fence(3);
+    assert_eq!(usable_brokers(&fixture.image).len(), 3, "the shutdown has ended");
 }
 
 #[test]

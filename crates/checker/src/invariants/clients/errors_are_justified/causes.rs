@@ -60,6 +60,7 @@ impl<'a> ErrorResponse<'a> {
             }),
             Cause::Loading => exchange.is(&LISTINGS) && self.loads_any(),
             Cause::NoLeader => exchange.is(&LOOKUPS) && self.lacks_leader(),
+            Cause::NoOffsetsTopic => exchange.is(&[api::ADD_OFFSETS_TO_TXN]) && self.cannot_create_offsets_topic(),
             Cause::OtherLeaderEpoch => self.has_other_leader_epoch(),
             Cause::NotCommitting => self.needed().any(|tp| tp.is_none_or(|tp| ledger.committing_since(tp) >= from)),
             Cause::CoordinatorUnreachable => self.transaction_coordinator().is_some_and(|coordinator| {
@@ -188,6 +189,15 @@ impl<'a> ErrorResponse<'a> {
         let tp = key.map_or_else(|| self.entry.partition_in(&ledger.image), |key| ledger.coordinated_by(request, key));
         let leader = tp.and_then(|tp| ledger.image.partition(tp)?.leader);
         self.has_new_metadata() || leader.is_none_or(|leader| !ledger.image.is_active(leader))
+    }
+
+    /// A broker that is down can get a replica, but not one that is still shutting down.
+    fn cannot_create_offsets_topic(&self) -> bool {
+        let ledger = self.ledger;
+        let usable = ledger.image.brokers().filter(|(_, broker)| broker.fenced || !broker.controlled_shutdown).count();
+        self.entry.group.is_some_and(|group| ledger.offsets_partition(group).is_none())
+            && (ledger.deciding_since(&[self.exchange.broker], BrokerId::NONE) >= self.from
+                || ledger.property_range("offsets.topic.replication.factor").1 > usable as u64)
     }
 
     fn lacks_topic(&self) -> bool {

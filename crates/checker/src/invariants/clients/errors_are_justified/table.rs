@@ -19,6 +19,8 @@ pub(super) enum Cause {
     Loading,
     /// The partition that the client looks up may have no leader in the broker's metadata.
     NoLeader,
+    /// The request has to create `__consumer_offsets`, and lacks the controller or enough brokers for that.
+    NoOffsetsTopic,
     /// The leader epoch in the request is not the current one.
     OtherLeaderEpoch,
     /// A partition that the request needs has had too few in-sync replicas, a disturbed one, or a change.
@@ -133,6 +135,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         &[E::CoordinatorNotAvailable],
         &[
             NoLeader,
+            NoOffsetsTopic,
             NotCommitting,
             FormerLeader,
             CoordinatorUnreachable,
