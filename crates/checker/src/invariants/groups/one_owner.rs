@@ -1,6 +1,9 @@
 //! Pure. Exclusive partition ownership: within a generation no two members consume the same partition, and a
 //! coordinator never assigns a partition before its previous owner has revoked it (violated for consumer groups by
 //! KAFKA-16147; Kafka's `ConsumerCoordinator` for classic groups).
+//!
+//! A classic group assigns topics by name. A consumer group assigns them by id (KIP-848), so the partitions of a
+//! recreated topic do not wait for the revocation of those of the deleted one.
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
@@ -8,6 +11,7 @@ use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::Record;
+use protocol::ids::TopicId;
 
 /// Detects partitions that two members of a group own at the same time.
 pub const INVARIANT: Invariant = Invariant {
@@ -21,7 +25,8 @@ pub const INVARIANT: Invariant = Invariant {
 struct OneOwner {
     /// The member behind each reader id.
     members: SortedMap<u32, GroupMember>,
-    owned: SortedMap<GroupMember, SortedSet<PartitionName>>,
+    /// Each member's partitions, with the topic that had the name when the member got them.
+    owned: SortedMap<GroupMember, SortedMap<PartitionName, Option<TopicId>>>,
     owners: SortedMap<(String, i32), SortedMap<PartitionName, GroupMember>>,
     /// By member and generation: a partition that the member still owned when it was assigned to another member, and
     /// that other member. The first member must not take part in that generation.
@@ -64,18 +69,13 @@ impl Check for OneOwner {
                         "{member} is in generation {generation}, in which {taker} got {tp} before it was revoked"
                     ));
                 }
-                let others = self.owned.iter().filter(|(other, _)| *other != member && other.group == member.group);
-                for (other, other_owned) in others {
-                    if let Some(tp) = partitions.iter().find(|tp| other_owned.contains(tp))
-                        && !self.may_have_missed_rebalance(ledger, other, observed.at)
-                    {
-                        self.overtaken.insert((other.clone(), *generation), (tp.clone(), member.clone()));
-                    }
-                }
+                self.note_overtaken(ledger, member, id, *generation, partitions);
                 let owned = self.owned.entry(member.clone()).or_default();
-                owned.extend(partitions.iter().cloned());
+                owned.extend(
+                    partitions.iter().map(|tp| (tp.clone(), ledger.image.topic_by_name(&tp.topic).map(|it| it.id))),
+                );
                 let owners = self.owners.entry((member.group.clone(), *generation)).or_default();
-                for tp in owned.iter() {
+                for tp in owned.keys() {
                     let owner = owners.entry(tp.clone()).or_insert_with(|| member.clone());
                     if owner != member {
                         return Err(format!("{member} and {owner} both own {tp} in generation {generation}"));
@@ -89,7 +89,7 @@ impl Check for OneOwner {
                     self.overtaken.retain(|(overtaken, _), _| overtaken != member);
                 }
                 let owned = self.owned.entry(member.clone()).or_default();
-                owned.retain(|tp| !partitions.contains(tp));
+                owned.retain(|tp, _| !partitions.contains(tp));
             }
             // A restarted static member gets its assignment back in the same generation (KIP-345).
             MemberAction::Ended => {
@@ -103,6 +103,40 @@ impl Check for OneOwner {
 }
 
 impl OneOwner {
+    /// Records the other members that still own one of the partitions that a member has just got.
+    fn note_overtaken(
+        &mut self,
+        ledger: &Ledger,
+        member: &GroupMember,
+        id: &str,
+        generation: i32,
+        partitions: &[PartitionName],
+    ) {
+        let topic_of = |tp: &PartitionName| {
+            assigned_topics(ledger, &member.group, id, tp).find(|(epoch, _)| *epoch == generation).map(|(_, it)| it)
+        };
+        for other in self.owned.keys().filter(|other| *other != member && other.group == member.group) {
+            if let Some(tp) = partitions.iter().find(|tp| self.owns(ledger, other, tp, || topic_of(tp)))
+                && !self.may_have_missed_rebalance(ledger, other, ledger.now)
+            {
+                self.overtaken.insert((other.clone(), generation), (tp.clone(), member.clone()));
+            }
+        }
+    }
+
+    /// Returns whether a member owns a partition of this name, and of this topic if there is one.
+    fn owns(
+        &self,
+        ledger: &Ledger,
+        member: &GroupMember,
+        tp: &PartitionName,
+        topic: impl FnOnce() -> Option<TopicId>,
+    ) -> bool {
+        let Some(named) = self.owned[member].get(tp) else { return false };
+        let assigned = assigned_topics(ledger, &member.group, &self.joined[member].0, tp).next();
+        topic().is_none_or(|topic| assigned.map(|(_, it)| it).or(*named) == Some(topic))
+    }
+
     /// A static member that does not rejoin within the rebalance timeout stays in the group, while others get its
     /// partitions (KIP-345, `GroupMetadataManager.completeClassicGroupJoin`).
     fn may_have_missed_rebalance(&self, ledger: &Ledger, member: &GroupMember, now: u64) -> bool {
@@ -120,10 +154,26 @@ impl OneOwner {
     fn check_poll(&self, reader: u32, from: &PartitionName) -> Result<(), String> {
         let Some(member) = self.members.get(&reader) else { return Ok(()) };
         match self.owned.get(member) {
-            Some(owned) if owned.contains(from) => Ok(()),
+            Some(owned) if owned.contains_key(from) => Ok(()),
             _ => Err(format!("{member} consumes {from}, which it does not own")),
         }
     }
+}
+
+/// Returns the member epoch and the topic of each record that assigns a partition of this name to a member of a
+/// consumer group, latest first.
+fn assigned_topics<'a>(
+    ledger: &'a Ledger,
+    group: &'a str,
+    id: &'a str,
+    tp: &'a PartitionName,
+) -> impl Iterator<Item = (i32, TopicId)> {
+    let has_name = move |topic: TopicId| ledger.incarnation_of(topic).is_some_and(|(name, _)| *name == *tp.topic);
+    ledger.groups.assignments(group).rev().filter_map(move |(_, member, value)| {
+        let value = value.filter(|_| **member == *id)?;
+        let (topic, _) = value.assigned.iter().find(|(topic, all)| all.contains(&tp.partition) && has_name(**topic))?;
+        Some((value.member_epoch.0, *topic))
+    })
 }
 
 /// Checks that the coordinator's current assignments for a consumer group are disjoint.
@@ -150,7 +200,7 @@ fn check_disjoint(ledger: &Ledger, group: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assignment, generation_with_member, member, orders_name};
+    use crate::invariants::fixture::{Fixture, assignment, generation_with_member, member, orders, orders_name};
 
     fn assigned(reader: u32, generation: i32, partitions: Vec<PartitionName>) -> MemberEvent {
         MemberEvent {
@@ -238,5 +288,30 @@ mod tests {
         let revocation = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
         let fixture = fixture().member(MemberEvent { member: member(1), action: revocation });
         assert!(fixture.polled(1, 0, member(1).reader).verdict.is_err());
+    }
+
+    #[test]
+    fn check_tells_recreated_topic_from_deleted_one_only_in_consumer_group() {
+        use metadata::record::Record::{RemoveTopic, Topic};
+        let (deleted, recreated) = (orders().topic_id, TopicId(uuid::Uuid::from_u128(71)));
+        let verdict = |topic: Option<TopicId>| {
+            let mut record = assignment("b", 4, &[], &[]);
+            if let Record::CurrentAssignment { value: Some(value), .. } = &mut record {
+                value.assigned.extend(topic.map(|topic| (topic, [orders().partition].into())));
+            }
+            let taken = MemberAction::Assigned { id: "b".into(), generation: 4, partitions: vec![orders_name()] };
+            let revoked = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
+            (Fixture::new(INVARIANT).cluster().member(assigned(1, 3, vec![orders_name()])))
+                .record(RemoveTopic { topic_id: deleted })
+                .record(Topic { name: "orders".into(), topic_id: recreated })
+                .groups(0, 1, vec![record])
+                .member(MemberEvent { member: member(2), action: taken })
+                .member(MemberEvent { member: member(1), action: revoked })
+                .member(assigned(1, 4, vec![]))
+                .verdict
+        };
+        assert_eq!(verdict(Some(recreated)), Ok(()));
+        assert!(verdict(Some(deleted)).is_err());
+        assert!(verdict(None).is_err());
     }
 }
