@@ -50,8 +50,10 @@ impl FailuresAreDetected {
 
 impl Check for FailuresAreDetected {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        // A deposed leader may read a fetch long after the follower has caught up with its successor.
         if let AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. }) =
             observed.event
+            && ledger.image.partition(*partition).is_some_and(|state| state.leader == Some(observed.broker))
         {
             self.fetches.insert((*partition, *follower), (*fetch_offset, None));
         }
@@ -86,14 +88,17 @@ mod tests {
         let fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0);
         let fixture = fixture.observe(2, AnyEvent::Controller(&ControllerEvent::Voting));
         let fixture = fixture.observe(1, AnyEvent::Controller(&ControllerEvent::Activated { term: 1 }));
-        let fetched = ReplicaEvent::FollowerFetched {
+        after(fixture.replica(1, fetched(0)).append(1, 0, 0, 0, AppendOrigin::Leader), 1)
+    }
+
+    fn fetched(offset: i64) -> ReplicaEvent {
+        ReplicaEvent::FollowerFetched {
             partition: orders(),
             leader_epoch: LeaderEpoch(0),
             follower: BrokerId(3),
             broker_epoch: BrokerEpoch(2),
-            fetch_offset: Offset(0),
-        };
-        after(fixture.replica(1, fetched).append(1, 0, 0, 0, AppendOrigin::Leader), 1)
+            fetch_offset: Offset(offset),
+        }
     }
 
     fn after(fixture: Fixture, seconds: u64) -> Fixture {
@@ -113,5 +118,12 @@ mod tests {
         let dead = || crash(stalled().record(in_sync(&[1, 2])), 3);
         assert!(after(dead(), 60).verdict.is_err());
         assert_eq!(after(crash(dead(), 2), 60).verdict, Ok(()));
+    }
+
+    #[test]
+    fn check_counts_only_fetches_from_current_leader() {
+        let verdict = |fixture| after(after(fixture, 1), 60).verdict;
+        assert_eq!(verdict(stalled().replica(1, fetched(1)).replica(2, fetched(0))), Ok(()));
+        assert!(verdict(stalled().replica(2, fetched(1))).is_err());
     }
 }
