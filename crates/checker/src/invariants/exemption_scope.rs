@@ -39,7 +39,8 @@ pub(super) fn is_excused(invariant: &Invariant, ledger: &Ledger, observed: Optio
     if ledger.is_quorum_restored() && !invariant.holds_after_quorum_restore {
         return ledger.exempt(Exemption::QuorumRestored);
     }
-    if !ledger.has_any_loss() && !ledger.transactions.is_incomplete {
+    let may_be_rolled_back = ledger.is_quorum_restored() && matches!(invariant.exempts, ExemptionScope::Group);
+    if !ledger.has_any_loss() && !ledger.transactions.is_incomplete && !may_be_rolled_back {
         return false;
     }
     let partition = observed.and_then(|observed| match observed.event {

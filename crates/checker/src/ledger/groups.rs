@@ -15,7 +15,7 @@ use groups::{
     record::{ClassicGroupValue, CommittedOffset, CurrentAssignmentValue, Record},
 };
 use protocol::{
-    ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition},
+    ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition},
     transaction::TransactionResult,
 };
 use std::{ops::Range, sync::Arc};
@@ -66,6 +66,9 @@ struct GroupIndex {
 pub struct GroupLogs {
     partitions: SortedMap<TopicPartition, Vec<GroupBatch>>,
     indexes: SortedMap<GroupId, SortedMap<TopicPartition, GroupIndex>>,
+    /// The topics in the order of their first batch. There is another one after the quorum is restored from a backup
+    /// without `__consumer_offsets`, and a group that has a record there starts anew.
+    topics: Vec<TopicId>,
     /// The highest leader epoch in which a coordinator has loaded each partition.
     loaded: SortedMap<TopicPartition, LeaderEpoch>,
     /// Every batch that was ever appended, by partition, leader epoch and base offset.
@@ -126,6 +129,9 @@ impl GroupLogs {
     ) {
         let Range { start: base_offset, end } = at;
         self.truncate(partition, base_offset);
+        if !self.topics.contains(&partition.topic_id) {
+            self.topics.push(partition.topic_id);
+        }
         let batches = self.partitions.entry(partition).or_default();
         let kept = batches.len();
         let records = match &contents {
@@ -170,7 +176,9 @@ impl GroupLogs {
     }
 
     fn index_of(&self, group: &str) -> Option<(&TopicPartition, &GroupIndex)> {
-        self.indexes.get(group)?.iter().find(|(_, index)| !index.all.is_empty())
+        let indexes = self.indexes.get(group)?;
+        let in_topic = |id: &TopicId| indexes.iter().find(|(tp, index)| tp.topic_id == *id && !index.all.is_empty());
+        self.topics.iter().rev().find_map(in_topic)
     }
 
     /// Returns the records of a group in order, each with the end offset of its batch.
@@ -262,6 +270,12 @@ impl Ledger {
                 self.groups.push(tp, batch.leader_epoch, batch.base_offset..batch.end(), contents);
             }
         }
+    }
+
+    /// Returns whether a group had records in a `__consumer_offsets` whose creation a restore of the quorum has undone.
+    pub(super) fn is_group_rolled_back(&self, group: &str) -> bool {
+        let is_undone = |id| self.image.topic(id).is_none() && self.is_topic_rolled_back(id);
+        self.groups.indexes.get(group).is_some_and(|indexes| indexes.keys().any(|tp| is_undone(tp.topic_id)))
     }
 
     /// Returns the offset below which the records of a group are committed.

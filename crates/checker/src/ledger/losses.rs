@@ -235,13 +235,13 @@ impl Ledger {
         marker.is_some_and(|marker| !marker.result.is_commit()) && self.exempt(Exemption::LostTransactionState)
     }
 
-    /// Returns whether a lost batch had a record of this group, or may have decided its pending offsets.
+    /// Returns whether a lost batch or topic had a record of this group, or may have decided its pending offsets.
     pub fn has_group_lost_state(&self, group: &str) -> bool {
         let own = self.offsets_partition(group);
         self.lost_batches().any(|(tp, batch)| match self.groups.written(tp, batch) {
             Some(BatchContents::Marker(..)) | None => Some(tp) == own,
             Some(contents) => contents.records().iter().any(|record| **record.group() == *group),
-        })
+        }) || self.is_group_rolled_back(group)
     }
 
     fn lost_transaction_records(&self) -> impl Iterator<Item = &TransactionRecord> {

@@ -118,7 +118,7 @@ impl Ledger {
     }
 
     /// Returns whether a restore undid the creation, the deletion or an expansion of a topic of this one's name.
-    pub(super) fn is_topic_rolled_back(&self, id: TopicId) -> bool {
+    pub fn is_topic_rolled_back(&self, id: TopicId) -> bool {
         self.rollback.as_ref().zip(self.incarnation_of(id)).is_some_and(|(it, (name, _))| it.topics.contains(name))
     }
 

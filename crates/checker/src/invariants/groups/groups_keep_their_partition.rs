@@ -2,11 +2,12 @@
 //! that mapped to another partition would get a coordinator without its members and offsets
 //! (`GroupCoordinatorService.partitionFor`: the hash of the group id modulo the number of partitions).
 //!
-//! There are no exemptions: the controller rejects adding partitions to `__consumer_offsets`.
+//! There are no exemptions: the controller rejects adding partitions to `__consumer_offsets`. A quorum that is restored
+//! from a backup without that topic creates another one, in which the rule holds again.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::{OffsetsAction, ReplicaEvent};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use groups::ids::GroupId;
 use protocol::ids::TopicPartition;
 
@@ -20,12 +21,12 @@ pub const INVARIANT: Invariant = Invariant {
 
 #[derive(Default)]
 struct GroupsKeepTheirPartition {
-    /// The partition that received each group's first record.
-    partitions: SortedMap<GroupId, TopicPartition>,
+    /// The partitions that have received each group's records.
+    partitions: SortedMap<GroupId, SortedSet<TopicPartition>>,
 }
 
 impl Check for GroupsKeepTheirPartition {
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         let AnyEvent::Replica(
             ReplicaEvent::GroupsWritten { partition, records, .. }
             | ReplicaEvent::GroupOffsets { partition, action: OffsetsAction::Written { records, .. }, .. },
@@ -33,9 +34,12 @@ impl Check for GroupsKeepTheirPartition {
         else {
             return Ok(());
         };
-        for record in records.iter() {
-            let first = *self.partitions.entry(record.group().clone()).or_insert(*partition);
-            if first != *partition {
+        for record in records.iter().filter(|record| !record.is_no_op()) {
+            let known = self.partitions.entry(record.group().clone()).or_default();
+            known.insert(*partition);
+            let is_replaced =
+                |it: &TopicPartition| it.topic_id != partition.topic_id && ledger.is_topic_rolled_back(it.topic_id);
+            if let Some(first) = known.iter().find(|it| *it != partition && !is_replaced(it)) {
                 return Err(format!(
                     "{} was stored in {first}, but broker {} writes its records to {partition}",
                     record.group(),
@@ -50,8 +54,9 @@ impl Check for GroupsKeepTheirPartition {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::event::ClusterEvent;
     use crate::invariants::fixture::{Fixture, commit, orders};
-    use protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
+    use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
     #[test]
     fn check_fails_when_group_is_written_to_two_partitions() {
@@ -65,5 +70,23 @@ mod tests {
         };
         assert!(written(0).is_ok());
         assert!(written(1).is_err());
+    }
+
+    #[test]
+    fn check_allows_other_topic_only_if_restore_has_undone_first_one() {
+        let write_to_new_topic = |fixture: Fixture, id| {
+            let topic_id = TopicId(uuid::Uuid::from_u128(id));
+            let (partition, records) = (TopicPartition { topic_id, ..orders() }, [commit(6, "")].into());
+            let (leader_epoch, base_offset, end) = (LeaderEpoch(0), Offset(0), Offset(1));
+            let fixture = fixture.record(metadata::record::Record::Topic { name: "offsets".into(), topic_id });
+            fixture.replica(1, ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records })
+        };
+        let backup = || Fixture::new(INVARIANT).cluster();
+        let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.image.offset() };
+        let Fixture { verdict, ledger, .. } = write_to_new_topic(write_to_new_topic(backup(), 71).inject(restore), 72);
+        assert_eq!(verdict, Ok(()));
+        assert!(ledger.has_group_lost_state("readers") && !ledger.has_group_lost_state("others"));
+        let removal = metadata::record::Record::RemoveTopic { topic_id: TopicId(uuid::Uuid::from_u128(71)) };
+        assert!(write_to_new_topic(write_to_new_topic(backup(), 71).record(removal), 72).verdict.is_err());
     }
 }
