@@ -228,7 +228,9 @@ impl Partition {
                 Ok(located) => found = located?,
                 Err(CacheMiss { .. }) => uncached_bytes = Some(limits.bytes_max),
             }
-            let is_cold = |records: &LogSlice| records.bytes_to_check() > 0 && !records.slice.seems_cached();
+            let is_cold = |records: &LogSlice| {
+                records.bytes_to_check() > 0 && (!records.slice.seems_cached() || buggify!("evicted-records"))
+            };
             if let (Some(follower), None, FetchAttempt::First | FetchAttempt::Delayed) = (follower, load, attempt)
                 && (uncached_bytes.is_some() || found.records.as_ref().is_some_and(is_cold))
             {
