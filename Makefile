@@ -121,9 +121,9 @@ scenarios: build ## Run every scenario twice with its seeds; ONLY=isr selects on
 sweep: simulator ## Search for bugs with the optimised simulator, and repeat 1 run in 20; SEEDS=2000, FIRST_SEED=hex
 	target/gregor-sim sim sweep --seeds $(SEEDS) $(if $(FIRST_SEED),--from $(FIRST_SEED)) --twice-every 20 $(ARGS)
 
-score: ## Count the held-out mutants that the search catches in 20 CPU minutes; ARGS='tuning --cpu 5m'
+score: ## Count the held-out mutants that the search catches in 20 CPU minutes, and require 70%; ARGS='tuning --cpu 5m'
 	$(CARGO) build $(DEVELOPMENT) --features auto-mutants --bin gregor-sim
-	$(GREGOR)-sim sim score $(ARGS)
+	$(GREGOR)-sim sim score $(or $(ARGS),--min 70)
 
 selftest: build ## Run the mutation tests: which invariant catches each mutant, and after how many seeds
 	$(GREGOR) sim selftest

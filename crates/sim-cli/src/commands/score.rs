@@ -34,6 +34,9 @@ pub struct ScoreArgs {
     /// The CPU time for all runs together
     #[arg(long, value_name = "TIME", default_value = "20m", value_parser = TimeSpan::parse)]
     cpu: TimeSpan,
+    /// Fail if the search catches less than this percentage of the mutants
+    #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=100))]
+    min: u8,
     /// First seed, in hexadecimal
     #[arg(long, default_value = "1", value_parser = hexadecimal)]
     from: u64,
@@ -42,7 +45,7 @@ pub struct ScoreArgs {
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u64).range(..=100))]
     branches: Option<u64>,
     /// Instead, draw the benchmark's mutants again, and print them for sim/src/mutants/benchmark.toml
-    #[arg(long, conflicts_with_all = ["mutants", "cpu", "from", "branches", "output"])]
+    #[arg(long, conflicts_with_all = ["mutants", "cpu", "min", "from", "branches", "output"])]
     draw: bool,
     /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long)]
@@ -53,7 +56,7 @@ pub struct ScoreArgs {
 }
 
 impl ScoreArgs {
-    /// Runs the benchmark. Exits with code 1 if a run fails without a mutant.
+    /// Runs the benchmark. Exits with code 1 if a run fails without a mutant, or the score is below `--min`.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let names = self.selection()?;
         let progress = Progress::start("score");
@@ -71,6 +74,8 @@ impl ScoreArgs {
         let board = block_on_real(board.run(parallel(self.jobs), &show))?;
         drop(progress);
         self.print(&board)?;
+        let caught = board.mutants.values().filter(|score| score.catch.is_some()).count();
+        check_minimum(caught, board.mutants.len(), self.min).map_err(CliError::new)?;
         Ok(ExitCode::from(u8::from(!board.bugs.is_empty())))
     }
 
@@ -130,6 +135,14 @@ impl ScoreArgs {
     }
 }
 
+fn check_minimum(caught: usize, total: usize, percent: u8) -> Result<(), String> {
+    let required = (total * usize::from(percent)).div_ceil(100);
+    if caught < required {
+        return Err(format!("the search caught {caught} of {total} mutants, but --min {percent} requires {required}"));
+    }
+    Ok(())
+}
+
 /// Returns a mutant's row. It ends with the run that has caught the mutant, or else with its place in the code.
 fn row(name: &str, score: &MutantScore) -> Vec<String> {
     let place = || auto::find(name).map(|it| format!("{}:{} {}", it.file, it.line, it.change)).unwrap_or_default();
@@ -138,4 +151,16 @@ fn row(name: &str, score: &MutantScore) -> Vec<String> {
         None => (String::new(), String::new(), place()),
     };
     vec![name.to_owned(), failure, seconds, score.survived_runs.to_string(), place]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn score_fails_only_below_minimum() {
+        assert_eq!(check_minimum(42, 60, 70), Ok(()));
+        assert!(check_minimum(41, 59, 70).is_err());
+        assert_eq!(check_minimum(0, 60, 0), Ok(()));
+    }
 }
