@@ -67,6 +67,7 @@ mod produce;
 mod producer_ids;
 mod producer_snapshot;
 mod remove_raft_voter;
+mod replica_read;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod sync_group;

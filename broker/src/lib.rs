@@ -196,6 +196,7 @@ impl Broker {
         let pending = PendingListeners { server: server.clone(), inter_broker: held, clients: others };
         let ((stop_tasks, stop), (_stop_monitor, monitoring)) = (shutdown(), shutdown());
         task::spawn_critical("log-directory-monitor", partitions.clone().monitor_directories(monitoring));
+        let repairs = partitions.clone().run_repairs(fetching.brokers.clone(), channels.repairs, stop.clone());
         let fetchers = FetcherManager::new(partitions.context().clone(), fetching, channels.fetching);
         let isr_updates = AlterPartitionManager::new(partitions.clone(), controllers.clone(), channels.proposals);
         let voters = voter_tracking::run(voters_link, services.metadata.clone(), partitions.clone(), stop.clone());
@@ -210,6 +211,7 @@ impl Broker {
             ),
             task::spawn_critical("log-info", log_info::run(partitions.clone(), controllers, cluster_id, stop.clone())),
             task::spawn_critical("replica-manager", partitions.clone().run(stop.clone())),
+            task::spawn_critical("log-repairs", repairs),
             task::spawn_critical("log-cleaner", partitions.run_cleaner(stop.clone())),
             task::spawn_critical(
                 "client-listeners",
@@ -271,7 +273,7 @@ impl Broker {
         image.partitions().any(|(tp, state)| {
             let is_missing = state.replicas.contains(&node_id) && !state.isr.contains(&node_id);
             let can_follow =
-                || state.leader.is_some() && image.is_online(state, node_id) && !without_log.contains_key(&tp);
+                || state.leader.is_some() && image.is_online(state, node_id) && !without_log.contains(&tp);
             is_missing && !state.adding_replicas.contains(&node_id) && can_follow()
         })
     }

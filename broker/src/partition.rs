@@ -24,6 +24,7 @@ mod producers;
 pub mod purgatory;
 mod quarantine;
 pub mod rejection;
+pub mod repair;
 pub mod replicating;
 mod stalls;
 pub mod state;
@@ -40,7 +41,7 @@ use collections::SortedMap;
 use config::{ReplicaConfig, ThrottledRoles};
 use context::{QueuedIsrProposal, ReplicaContext, monotonic_now};
 use isr::{IsrProposal, IsrResponse};
-use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch, TopicPartition};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use protocol::internal::{EPOCHS_MAX, LogExtent};
 use purgatory::Purgatory;
 use runtime::disk::DiskLock;
@@ -79,12 +80,11 @@ struct Replica {
     truncations: u64,
     /// The value of `truncations` when the empty log was last seeded with the leader's producer state.
     producers_seeded: Option<u64>,
-    /// The number of times that the log moved to another log directory.
+    /// The number of times that the log was replaced by a copy.
     moves: u64,
     loads: SortedMap<BrokerId, prefetching::FollowerPrefetch>,
-    /// When corruption was last reported to the controller, if the log is corrupt. The readable part of the log stays
-    /// in use until the metadata shows that another replica has all committed records.
-    corruption_reported_at: Option<MonotonicMillis>,
+    /// Set while the log is damaged or outdated.
+    repair: Option<repair::Repair>,
     /// Whether the log is frozen because its future replica is about to replace it.
     is_frozen: bool,
     /// Notified when the log is no longer frozen.
@@ -99,14 +99,10 @@ struct Replica {
     flush_ended: Arc<Notify>,
     /// Until when appends wait for the start of a new leader epoch with the same leader.
     epoch_deadline: Option<time::Instant>,
-    /// Whether the log is being truncated to its first gap.
-    is_truncating: bool,
     /// The progress of quarantining the records that a pending truncation removes.
     quarantine: quarantine::QuarantineState,
     /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
-    /// The partition epoch up to which the replica is known to have stayed assigned since it was last in the ISR.
-    assigned_through: Option<PartitionEpoch>,
     transactions: transactions::LeaderTransactions,
 }
 
@@ -131,7 +127,7 @@ pub enum UpdateResult {
     },
 }
 
-/// A transition to leader that waits for the start offset of the new leader epoch to become durable.
+/// A transition to leader that waits for a truncation to become durable.
 pub struct PendingElection {
     partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
@@ -169,8 +165,7 @@ impl Partition {
     ) -> Arc<Self> {
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         let checkpoint = checkpoint.unwrap_or(start);
-        // The high watermark must not pass a gap: the missing records may have been committed.
-        let clamped = initial_high_watermark(checkpoint, start, log.complete_end_offset());
+        let clamped = initial_high_watermark(checkpoint, start, end);
         let high_watermark = mutated!("checkpoint-without-clamp", clamped, checkpoint);
         sometimes!(checkpoint > end, "checkpointed high watermark exceeds the recovered log end offset");
         log.release_transactions(high_watermark);
@@ -245,7 +240,7 @@ impl Partition {
     /// keeps in the ELR (KIP-966).
     pub fn update(self: &Arc<Self>, update: &PartitionUpdate<'_>, config: Option<ReplicaConfig>) -> UpdateResult {
         let mut replica = self.replica.lock();
-        let reconfigured = config.map(|config| replica.set_config(&self.topic, config)).is_some();
+        let reconfigured = config.map(|config| replica.set_config(config)).is_some();
         let is_local_leader = update.leader == Some(self.context.local);
         if is_local_leader && replica.log.latest_epoch().is_some_and(|latest| latest > update.leader_epoch) {
             tracing::warn!(
@@ -254,9 +249,15 @@ impl Partition {
             );
             return UpdateResult::BehindLog;
         }
-        self.update_markers(&mut replica, update);
+        if update.leader.is_some()
+            && let Err(error) = replica.log.set_placeholder(false)
+        {
+            self.fail(&mut replica, &error);
+        }
         let (isr, was_elected) = (replica.state.isr(), replica.state.is_elected());
-        match replica.state.on_metadata(update, monotonic_now()) {
+        let transition = replica.state.on_metadata(update, monotonic_now());
+        self.update_repair(&mut replica);
+        match transition {
             RoleTransition::Ignored => {
                 if reconfigured {
                     self.reevaluate(&mut replica);
@@ -271,16 +272,18 @@ impl Partition {
                 self.reevaluate(&mut replica);
                 UpdateResult::StillLeader
             }
-            RoleTransition::Elected { leader_epoch, start } => {
+            RoleTransition::Elected { leader_epoch, .. } => {
                 if mutated!("follower-removal-fails-produce", was_elected, false) {
                     replica.continue_leading(leader_epoch);
                 } else {
                     self.step_down(&mut replica);
                 }
-                self.accept_gaps(&mut replica);
-                let assigned = replica.log.assign_epoch(leader_epoch, start);
-                // A pending segment removal must be durable too, or the log would reject the first append.
-                let durable = if replica.pending_syncs > 0 { replica.log.flush() } else { assigned };
+                if let Err(error) = replica.log.assign_epoch(leader_epoch) {
+                    self.fail(&mut replica, &error);
+                    return UpdateResult::Ignored;
+                }
+                // A pending segment removal must be durable, or the log would reject the first append.
+                let durable = if replica.pending_syncs > 0 { replica.log.flush() } else { SyncTask::done() };
                 // Records that were replicated but not flushed must not be committed yet.
                 let flushed_to = replica.log.recovery_point();
                 drop(self.flush_if_needed(&mut replica, flushed_to));
@@ -357,7 +360,7 @@ impl Partition {
     /// Applies the current topic configuration.
     pub fn set_config(&self, config: ReplicaConfig) {
         let mut replica = self.replica.lock();
-        replica.set_config(&self.topic, config);
+        replica.set_config(config);
         self.reevaluate(&mut replica);
     }
 
@@ -408,7 +411,6 @@ impl Partition {
         LogExtent {
             last_epoch: log.epoch_for(end.plus(-1)),
             end,
-            missing: log.missing_offsets(),
             epochs: newest.map(|entry| (entry.leader_epoch, entry.start_offset)).collect(),
         }
     }
@@ -515,7 +517,7 @@ impl Replica {
             producers_seeded: None,
             moves: 0,
             loads: SortedMap::new(),
-            corruption_reported_at: None,
+            repair: None,
             is_frozen: false,
             unfrozen: Arc::default(),
             compaction_pauses: 0,
@@ -523,9 +525,7 @@ impl Replica {
             is_flushing: false,
             flush_ended: Arc::default(),
             epoch_deadline: None,
-            is_truncating: false,
             agreed_epoch: None,
-            assigned_through: None,
             transactions: transactions::LeaderTransactions::default(),
             quarantine: quarantine::QuarantineState::default(),
         }
@@ -555,7 +555,7 @@ impl Replica {
 }
 
 impl PendingElection {
-    /// Waits until the epoch's start offset is durable, then becomes the leader unless the epoch has ended.
+    /// Waits until the log accepts appends, then becomes the leader unless the epoch has ended.
     pub async fn finish(self) {
         if buggify!("late-leader-transition") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;

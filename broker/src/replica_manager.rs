@@ -12,6 +12,7 @@ mod loading;
 mod metadata_checkpoint;
 mod monitoring;
 pub mod moving;
+mod peers;
 mod removal;
 mod repairs;
 mod retention;
@@ -20,6 +21,7 @@ mod updates;
 pub use compaction::{CleanerStats, CleanerStatus};
 pub use loading::{LoadedReplicas, LogDirLoadError, ReplicaManagerConfig, ReplicationChannels};
 
+use crate::inter_broker::InterBrokerClient;
 use crate::partition::changes::Job;
 use crate::partition::context::ReplicaContext;
 use crate::partition::state::PartitionUpdate;
@@ -39,9 +41,9 @@ use protocol::ids::{
 use runtime::disk::{DirectoryLock, Disk};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
 use runtime::{reachable, task};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use storage::{Checkpoint, LogError};
+use std::sync::{Arc, OnceLock};
+use storage::Checkpoint;
 
 /// The limit on concurrent log creations, and on concurrent leader epoch syncs. Each one blocks a thread on the disk.
 const DISK_CONCURRENCY: usize = 64;
@@ -103,28 +105,11 @@ struct Checkpoints {
     log_starts: Checkpoint,
     first_dirty_offsets: Checkpoint,
     /// The logs that exist but could not be opened. Their checkpoint entries are retained.
-    unopened: SortedMap<(String, PartitionIndex), OpenFailure>,
-    /// Whether one of those logs could not be marked as corrupt, in which case no clean shutdown file may be written.
+    unopened: SortedSet<(String, PartitionIndex)>,
+    /// Whether one of those logs could not be marked as unrecovered, in which case no clean shutdown file may be written.
     is_any_unmarked: bool,
     /// The offset in the metadata checkpoint, once this process has written one.
     metadata_offset: MetadataOffset,
-}
-
-/// The reason why a log could not be opened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OpenFailure {
-    Corrupt,
-    /// The log is corrupt, and the disk is too full to repair it.
-    NoSpaceToRepair,
-}
-
-impl From<&LogError> for OpenFailure {
-    fn from(error: &LogError) -> Self {
-        match error {
-            LogError::NoSpaceToRepair { .. } => Self::NoSpaceToRepair,
-            _ => Self::Corrupt,
-        }
-    }
 }
 
 /// A replica that the metadata assigns to this broker, or assigned to it before the restart.
@@ -146,8 +131,8 @@ struct ReplicaMap {
     load: creation::DirectoryLoad,
     /// The logs that were loaded at startup and are not yet matched to the metadata.
     unclaimed: SortedMap<TopicPartition, Arc<Partition>>,
-    /// The replicas whose log could not be opened or created, each with whether a repair only needs disk space.
-    without_log: SortedMap<TopicPartition, bool>,
+    /// The assigned replicas whose log could not be opened or created.
+    without_log: SortedSet<TopicPartition>,
     /// The replicas in `without_log` for which a creation retry is scheduled.
     retried: SortedSet<TopicPartition>,
     /// The replica of each log directory to which metadata is being applied.
@@ -193,6 +178,8 @@ pub struct ReplicaManager {
     /// Notified when a log directory fails.
     failed: Notify,
     cleaner: Lock<CleanerStatus>,
+    /// How repairs reach the other brokers, once they run.
+    brokers: OnceLock<InterBrokerClient>,
 }
 
 impl ReplicaManager {
@@ -247,9 +234,8 @@ impl ReplicaManager {
         self.replicas.lock().online().collect()
     }
 
-    /// Returns the assigned replicas that have no usable log, each with whether a restart with more disk space would
-    /// repair it.
-    pub fn without_log(&self) -> SortedMap<TopicPartition, bool> {
+    /// Returns the assigned replicas whose log could not be opened or created.
+    pub fn without_log(&self) -> SortedSet<TopicPartition> {
         self.replicas.lock().without_log.clone()
     }
 
@@ -291,44 +277,31 @@ impl ReplicaManager {
             return;
         };
         let lost = is_replaceable(state, self.context.local);
-        // A replica may wait for its disk, so it is never called under the lock of the map.
-        let is_corrupt = lost && self.get(tp).is_some_and(|partition| partition.is_corrupt());
-        let unclaimed = self.replicas.lock().unclaimed.get(&tp).filter(|_| !lost).cloned();
+        let unclaimed = self.replicas.lock().unclaimed.get(&tp).cloned();
         if let Some(found) = unclaimed {
             found.set_config(self.replica_config(image, &found));
             self.correct_assignment(image, &found);
         }
-        let (partition, corrupt, creation) = {
+        let (partition, creation) = {
             let mut replicas = self.replicas.lock();
-            let (partition, corrupt) = match replicas.hosted.get(&tp).cloned() {
-                Some(HostedPartition::Online(corrupt)) if is_corrupt => {
-                    let creating = replicas.begin_creation();
-                    replicas.hosted.insert(tp, creating);
-                    (None, Some(corrupt))
-                }
+            let partition = match replicas.hosted.get(&tp).cloned() {
                 Some(HostedPartition::Online(partition)) => {
                     if lost {
                         self.correct_assignment(image, &partition);
                     }
-                    (Some(partition), None)
+                    Some(partition)
                 }
                 // The creation task applies the latest metadata when it finishes.
                 Some(HostedPartition::Creating(_)) => return,
                 None => {
-                    let (found, corrupt) = match replicas.unclaimed.remove(&tp) {
-                        corrupt if lost => (None, corrupt),
-                        found => (found, None),
-                    };
+                    let found = replicas.unclaimed.remove(&tp);
                     let hosted = found.clone().map_or_else(|| replicas.begin_creation(), HostedPartition::Online);
                     replicas.hosted.insert(tp, hosted);
-                    (found, corrupt)
+                    found
                 }
             };
-            (partition, corrupt, replicas.creations)
+            (partition, replicas.creations)
         };
-        if let Some(corrupt) = corrupt {
-            self.quarantine_corrupt(&corrupt);
-        }
         match partition {
             Some(partition) => {
                 let config = reconfigured.affects(&partition).then(|| self.replica_config(image, &partition));
@@ -460,10 +433,10 @@ impl ReplicaMap {
     }
 
     /// Abandons a creation attempt, unless a later one has started.
-    fn abandon_creation(&mut self, tp: TopicPartition, creation: u64, is_unrepaired: bool) {
+    fn abandon_creation(&mut self, tp: TopicPartition, creation: u64) {
         if self.is_creating(tp, creation) {
             self.hosted.remove(&tp);
-            self.without_log.insert(tp, is_unrepaired);
+            self.without_log.insert(tp);
         }
     }
 

@@ -11,7 +11,7 @@
 //!    unclean leader election takes place (`controller/src/control/partitions/recovery.rs`).
 //! 3. Each broker fetches the change (`broker/src/metadata_cache.rs`) and applies it to its replica
 //!    (`broker/src/replica_manager.rs`).
-//! 4. The old leader fails its delayed produces. The new leader makes the start offset of its epoch durable, and then
+//! 4. The old leader fails its delayed produces. The new leader records the start offset of its epoch, and then
 //!    serves requests (`broker/src/partition.rs`).
 //! 5. The followers move to the new leader's fetcher (`broker/src/replication/fetchers.rs`), and truncate their logs if
 //!    they diverge (`broker/src/replication/truncation.rs`).

@@ -244,6 +244,19 @@ fn directories(out: &mut MetricWriter<'_>, partitions: &ReplicaManager) -> fmt::
         "Log directories that have failed",
         directories.iter().filter(|directory| directory.failed).count(),
     )?;
+    let reports = partitions.all().into_iter().filter_map(|it| Some((it.unless_stalled(|| it.damage_report())??, it)));
+    out.gauges(
+        "gregor_log_damaged_offsets",
+        "Offsets of a replica that cannot be read until it is repaired, and what the repair is doing",
+        reports.map(|(report, replica)| {
+            let labels = [
+                ("topic", replica.topic().to_string()),
+                ("partition", replica.id().partition.to_string()),
+                ("status", format!("{:?}", report.status)),
+            ];
+            (labels, report.offsets.iter().map(|offsets| offsets.end.0.abs_diff(offsets.start.0)).sum::<u64>())
+        }),
+    )?;
     out.gauges(
         "gregor_log_strays",
         "Logs and parts of logs quarantined as stray, for an operator to inspect or delete",

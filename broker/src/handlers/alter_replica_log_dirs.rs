@@ -1,4 +1,5 @@
-//! AlterReplicaLogDirs (34): moves replicas between this broker's log directories (KIP-113).
+//! AlterReplicaLogDirs (34): moves replicas between this broker's log directories (KIP-113). With gregor's tagged
+//! field, it gives up their damaged records instead.
 
 use super::{
     Services,
@@ -9,6 +10,7 @@ use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
     ids::{PartitionIndex, TopicPartition},
+    internal::accepts_data_loss,
     messages::{
         AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
         alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult},
@@ -31,7 +33,11 @@ pub(super) fn handle(
             let topic_results = results.entry(topic.name.to_string()).or_default();
             for partition in &topic.partitions {
                 let started = authorized
-                    .and_then(|()| start_move(services, &directory.path, &topic.name, PartitionIndex(*partition)));
+                    .and_then(|()| resolve(services, &topic.name, PartitionIndex(*partition)))
+                    .and_then(|tp| match accepts_data_loss(&request) {
+                        true => accept_data_loss(services, tp),
+                        false => services.partitions.move_replica(tp, &directory.path),
+                    });
                 let code = started.err().unwrap_or(ErrorCode::None);
                 let result = AlterReplicaLogDirPartitionResult::default().with_partition_index(*partition);
                 topic_results.push(result.with_error_code(code.code()));
@@ -47,9 +53,14 @@ pub(super) fn handle(
     context.done(&response)
 }
 
-fn start_move(services: &Services, path: &str, topic: &str, partition: PartitionIndex) -> Result<(), ErrorCode> {
+fn resolve(services: &Services, topic: &str, partition: PartitionIndex) -> Result<TopicPartition, ErrorCode> {
     let image = services.metadata.image();
     let topic = TopicRef::Name(topic).find(&image)?;
     topic.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    services.partitions.move_replica(TopicPartition { topic_id: topic.id, partition }, path)
+    Ok(TopicPartition { topic_id: topic.id, partition })
+}
+
+fn accept_data_loss(services: &Services, tp: TopicPartition) -> Result<(), ErrorCode> {
+    let replica = services.partitions.get(tp).ok_or(ErrorCode::ReplicaNotAvailable)?;
+    replica.unless_stalled(|| replica.accept_data_loss()).unwrap_or(Err(ErrorCode::KafkaStorageError))
 }

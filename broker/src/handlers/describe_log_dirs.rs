@@ -114,13 +114,17 @@ fn describe_future(future: &FutureReplica) -> DescribeLogDirsPartition {
         .with_is_future_key(true)
 }
 
-/// Describes a replica: its size, and the lag of its log end offset behind its high watermark
+/// Describes a replica: its size, any damage, and the lag of its log end offset behind its high watermark
 /// (`ReplicaManager.getLogEndOffsetLag`).
 fn describe_replica(replica: &Partition) -> DescribeLogDirsPartition {
     let status = replica.status();
-    DescribeLogDirsPartition::default()
+    let described = DescribeLogDirsPartition::default()
         .with_partition_index(replica.id().partition.0)
         .with_partition_size(i64::try_from(status.size).unwrap_or(i64::MAX))
         .with_offset_lag((status.high_watermark.0 - status.log_end_offset.0).max(0))
-        .with_is_future_key(false)
+        .with_is_future_key(false);
+    match replica.damage_report() {
+        Some(report) => report.add_to(described),
+        None => described,
+    }
 }

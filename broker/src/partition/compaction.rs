@@ -4,19 +4,11 @@
 //!
 //! # Copies of a compacted log
 //!
-//! A tombstone or a transaction marker expires once the records that it applies to are gone from *this* log. A partial
-//! copy may still have them. If it continued without the tombstone or marker, a deleted key would return, aborted
-//! records would be read as committed, or a transaction would stay open for ever. Three rules prevent that:
+//! A partial copy cannot continue from a log in which a later tombstone or marker has expired
+//! ([`protocol::internal::CompactionState`]), and starts again. Two rules let a copy finish:
 //!
-//! - A log is not compacted while it moves to another log directory (`LogManager.abortAndPauseCleaning`).
+//! - A log is not compacted while it moves or is repaired (`LogManager.abortAndPauseCleaning`).
 //! - Tombstones and markers do not expire while a replica is outside the ISR. Kafka has no such rule.
-//! - A follower whose log may lack one that had expired before replicates the whole log again, as soon as the leader
-//!   sends anything that a cleaner has changed (`super::failure`). Until it is in the ISR, this applies to a follower
-//!   that has lost records, to a newly assigned one that may still have a log from an earlier assignment, and to one that
-//!   started empty if another broker has led since or it has missed changes to the partition ([`storage::CopyOrigin`]).
-//!
-//! **Limitation.** A replica can still miss one if a power loss or a restore from backup takes the end of its log back
-//! by more than `delete.retention.ms`, or if its log was created after the topic had ceased to be compacted.
 
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
@@ -40,8 +32,7 @@ impl Drop for CompactionPause {
 
 impl Replica {
     fn may_compact(&self) -> bool {
-        runtime::mutated!("compaction-during-move", self.compaction_pauses == 0, true)
-            && !matches!(self.state.role(), ReplicaRole::Offline)
+        self.compaction_pauses == 0 && self.repair.is_none() && !matches!(self.state.role(), ReplicaRole::Offline)
     }
 }
 
@@ -52,6 +43,11 @@ impl Partition {
         replica.compaction_pauses += 1;
         replica.log.cancel_compaction();
         CompactionPause(self.clone())
+    }
+
+    /// Makes the whole log dirty again.
+    pub fn forget_compaction(&self) {
+        self.replica.lock().log.set_first_dirty_offset(Offset::ZERO);
     }
 
     /// Returns whether the topic's `cleanup.policy` includes `compact`.
@@ -95,7 +91,7 @@ impl Partition {
         // The members of the ISR have all records below the high watermark.
         let image = self.context.image.get();
         let is_any_behind = image.partition(self.id).is_none_or(|state| state.isr.len() < state.replicas.len());
-        if runtime::mutated!("expiry-ignores-absent-replica", is_any_behind, false) {
+        if is_any_behind && !runtime::buggify!("expiry-without-absent-replica") {
             compaction.suspend_expiry();
         }
         Some(compaction)

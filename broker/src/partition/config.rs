@@ -6,7 +6,7 @@
 
 use super::Replica;
 use metadata::config::{TimestampType as TopicTimestampType, TopicConfig};
-use protocol::{record_batch::TimestampType, topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
+use protocol::{record_batch::TimestampType};
 use storage::LogConfig;
 
 /// The roles in which the broker's replication throttles apply to a replica.
@@ -31,11 +31,7 @@ pub struct ReplicaConfig {
 
 impl Replica {
     /// Applies the configuration. The caller must re-evaluate the high watermark.
-    pub(super) fn set_config(&mut self, topic: &str, config: ReplicaConfig) {
-        // The coordinators' topics need no marker, because they stay compacted.
-        if config.log.compacts && ![OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&topic) {
-            self.log.mark_compactable();
-        }
+    pub(super) fn set_config(&mut self, config: ReplicaConfig) {
         self.throttled = config.throttled;
         self.log.set_config(config.log);
         self.state.set_min_insync_replicas(config.min_insync_replicas);

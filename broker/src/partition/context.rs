@@ -7,16 +7,11 @@ use super::changes::JobLists;
 use super::isr::{BrokerLookup, IsrProposal};
 use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
-use collections::SortedMap;
-use metadata::image::{Image, PartitionImage};
-use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, MonotonicMillis, TopicPartition, WallMillis};
+use metadata::image::Image;
+use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, MonotonicMillis, TopicPartition, WallMillis};
 use runtime::sync::{Lock, LockRank, Semaphore, mpsc};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The number of other in-sync replicas that make a local copy redundant. One is not enough, because its log may have
-/// corruption that nobody has read yet.
-const OTHER_COPIES_MIN: usize = 2;
 
 /// The most recently published metadata image.
 pub struct CurrentImage(Lock<Arc<Image>>);
@@ -103,7 +98,7 @@ pub struct ReplicaContext {
     pub proposals: mpsc::UnboundedSender<QueuedIsrProposal>,
     /// The queue of failed log directories, by index.
     pub failures: mpsc::UnboundedSender<usize>,
-    /// The queue of directory assignments for replicas that are corrupt, or not in the directory that the metadata
+    /// The queue of directory assignments for replicas without a log, or not in the directory that the metadata
     /// lists.
     pub assignments: mpsc::UnboundedSender<DirAssignment>,
     /// The rate limits for throttled replicas.
@@ -112,62 +107,10 @@ pub struct ReplicaContext {
     pub expiry: SharedExpiryClock,
     /// One semaphore per log directory, which limits concurrent quarantine copies.
     pub quarantine_permits: Vec<Semaphore>,
-    /// The quarantined data of the replicas that are being re-replicated.
-    pub repairs: PendingRepairs,
+    /// The queue of replicas whose logs must be rebuilt.
+    pub repairs: mpsc::UnboundedSender<TopicPartition>,
     /// The replicas that each periodic job must visit.
     pub jobs: JobLists,
-}
-
-impl ReplicaContext {
-    /// Returns whether this broker may discard its copy of a partition's committed records before it has replicated
-    /// them again.
-    pub fn has_spare_copies(&self, state: &PartitionImage) -> bool {
-        let other_copies = state.isr.iter().filter(|member| **member != self.local).count();
-        state.replicas.contains(&self.local) && other_copies >= OTHER_COPIES_MIN
-    }
-}
-
-/// Data that a replica quarantined in order to replicate it again. See `broker/src/replica_manager/repairs.rs`.
-#[derive(Clone, Debug)]
-pub struct PendingRepair {
-    /// The partition of the replica.
-    pub partition: TopicPartition,
-    /// The index of the log directory that holds the data.
-    pub directory: usize,
-    /// The name of the `-stray` directory.
-    pub stray: String,
-    /// The space that the new copy needs in addition, in bytes.
-    pub bytes: u64,
-    /// The leader epoch of the partition's last unclean election at the time.
-    pub unclean_epoch: Option<LeaderEpoch>,
-    /// Whether the data is from before that election, so that no other replica may have it.
-    pub predates_unclean_election: bool,
-}
-
-/// The pending repairs of all log directories, by the name of their `-stray` directory.
-pub struct PendingRepairs(Lock<SortedMap<String, PendingRepair>>);
-
-impl Default for PendingRepairs {
-    fn default() -> Self {
-        Self(Lock::new(LockRank::PendingRepairs, SortedMap::new()))
-    }
-}
-
-impl PendingRepairs {
-    /// Adds a repair.
-    pub fn insert(&self, repair: PendingRepair) {
-        self.0.lock().insert(repair.stray.clone(), repair);
-    }
-
-    /// Removes a repair, but not its data.
-    pub fn remove(&self, repair: &PendingRepair) {
-        self.0.lock().remove(&repair.stray);
-    }
-
-    /// Returns the repairs whose data is in the log directory with this index.
-    pub fn in_directory(&self, directory: usize) -> Vec<PendingRepair> {
-        self.0.lock().values().filter(|repair| repair.directory == directory).cloned().collect()
-    }
 }
 
 /// The maximum number of concurrent quarantine copies per log directory.

@@ -22,6 +22,7 @@ use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
+use protocol::internal::CompactionState;
 use runtime::disk::{self, CacheMiss, DiskWork};
 use runtime::sync::LockGuard;
 use runtime::{buggify, mutated, observe, reachable, sometimes};
@@ -69,6 +70,8 @@ pub struct LogReadResult {
     pub diverging: Option<EpochEnd>,
     /// The follower from which the consumer should fetch instead. No records are returned in that case (KIP-392).
     pub preferred_read_replica: Option<BrokerId>,
+    /// For a follower, what compaction has removed from the log, unless all of that is below the fetch offset.
+    pub compaction: Option<CompactionState>,
     /// The high watermark after this fetch updated the follower's progress.
     pub high_watermark: Offset,
     /// The exclusive upper bound for `read_committed` consumers.
@@ -249,6 +252,9 @@ impl Partition {
             aborted_transactions: found.aborted_transactions,
             diverging,
             preferred_read_replica: None,
+            compaction: follower
+                .map(|_| replica.log.compaction_state())
+                .filter(|it| it.compacted_below > position.fetch_offset),
             high_watermark: replica.state.high_watermark(),
             last_stable_offset,
             log_start_offset: replica.state.log_start_offset(),
@@ -431,7 +437,10 @@ impl Partition {
         let last_fetchable = match origin {
             LookupOrigin::Replica => log_end_offset,
             LookupOrigin::Client(IsolationLevel::ReadUncommitted) => high_watermark,
-            LookupOrigin::Client(IsolationLevel::ReadCommitted) => replica.log.last_stable_offset(high_watermark),
+            LookupOrigin::Client(IsolationLevel::ReadCommitted) => {
+                replica.log.check_not_read_only().map_err(ReadError::Log)?;
+                replica.log.last_stable_offset(high_watermark)
+            }
         };
         let stale = matches!(origin, LookupOrigin::Client(_)) && replica.state.has_stale_high_watermark();
         sometimes!(stale, "client listed offsets on a leader with a stale high watermark");
@@ -560,6 +569,7 @@ impl Replica {
             aborted_transactions: Vec::new(),
             diverging: None,
             preferred_read_replica: Some(broker),
+            compaction: None,
             high_watermark: self.state.high_watermark(),
             last_stable_offset: self.fetchable_stable_offset(),
             log_start_offset: self.state.log_start_offset(),

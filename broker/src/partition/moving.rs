@@ -5,16 +5,19 @@
 //! fail. A Produce request waits for the end of that, and the coordinators' requests and the fetcher are retried.
 
 use super::appending::{AppendError, LogAppendResult};
+use super::context::wall_now;
 use super::rejection::AppendRejection;
+use super::repair::Repair;
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::DirectoryAction;
 use protocol::ids::Offset;
+use protocol::internal::LogDescription;
 use runtime::sync::LockGuard;
 use runtime::time;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::{CopyOrigin, EpochEntry, Log, LogConfig, LogError, LogSlice};
+use storage::{Log, LogConfig, LogError, directory};
 
 /// How long an append waits for a frozen log. A stalled target disk must not block the producer's connection for ever.
 const FROZEN_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -22,24 +25,31 @@ const FROZEN_WAIT_MAX: Duration = Duration::from_secs(10);
 /// A snapshot of the source log of a move between log directories.
 #[derive(Clone, Debug)]
 pub struct MoveSource {
-    /// The log's truncation count. A copy that started at another count is invalid.
-    pub truncations: u64,
-    /// The log generation, for [`Partition::on_read_error`].
-    pub generation: u64,
-    /// The offset of the first retained record.
-    pub log_start_offset: Offset,
-    /// The offset after the last record.
-    pub log_end_offset: Offset,
-    /// The entries of the leader epoch cache.
-    pub epochs: Vec<EpochEntry>,
+    generation: u64,
+    /// The offsets, leader epochs and damage of the log.
+    pub log: LogDescription,
     /// The log's configuration.
     pub config: LogConfig,
     /// Whether the log may have gaps in its offsets.
     pub has_gaps: bool,
-    /// Whether the log is itself a partial copy of a compacted log.
-    pub is_repairing: bool,
-    /// The origin of that copy, if it started empty.
-    pub origin: Option<CopyOrigin>,
+    /// The repair that the log needs, if any.
+    pub repair: Option<Repair>,
+}
+
+impl MoveSource {
+    /// Returns whether a copy that began with the log in the state `earlier` can go on.
+    pub fn continues(&self, earlier: &Self) -> bool {
+        let outdated_by = |source: &Self| source.repair.and_then(|repair| repair.outdated_by);
+        self.generation == earlier.generation && outdated_by(self) == outdated_by(earlier)
+    }
+}
+
+/// What has become of a log that its copy has replaced.
+pub enum RetiredLog {
+    /// It has this `-delete` name.
+    Deleted(String),
+    /// It is quarantined, because an operator has given up its damaged records.
+    Stray,
 }
 
 /// A guard that blocks appends and truncations until it is dropped.
@@ -52,6 +62,26 @@ impl Drop for FreezeGuard {
 }
 
 impl Replica {
+    fn move_source(&self) -> Option<MoveSource> {
+        (!matches!(self.state.role(), ReplicaRole::Offline)).then(|| MoveSource {
+            generation: self.log_generation(),
+            log: self.describe_log(),
+            config: self.log.config().clone(),
+            has_gaps: self.log.has_gaps(),
+            repair: self.repair,
+        })
+    }
+
+    /// Returns whether `copy`, which began at `origin`, can take the place of the frozen log. Only a follower's copy may
+    /// end earlier, where its source has compacted the last batches away.
+    fn may_replace_log(&self, copy: &Log, origin: &MoveSource) -> bool {
+        let is_follower = matches!(self.state.role(), ReplicaRole::Follower);
+        let end_min = if is_follower { self.log.log_start_offset() } else { self.log.log_end_offset() };
+        self.is_frozen
+            && self.move_source().is_some_and(|now| now.continues(origin))
+            && (end_min..=self.log.log_end_offset()).contains(&copy.log_end_offset())
+    }
+
     /// Checks that the log may be modified. Uses the same error as a pending truncation sync, which all callers already
     /// handle.
     ///
@@ -65,36 +95,7 @@ impl Replica {
 impl Partition {
     /// Returns a snapshot of the log to copy, or `None` if the replica is offline.
     pub fn move_source(&self) -> Option<MoveSource> {
-        let replica = self.replica.lock();
-        is_online(&replica).then(|| MoveSource {
-            truncations: replica.truncations,
-            generation: replica.log_generation(),
-            log_start_offset: replica.log.log_start_offset(),
-            log_end_offset: replica.log.log_end_offset(),
-            epochs: replica.log.epochs().to_vec(),
-            config: replica.log.config().clone(),
-            has_gaps: replica.log.has_gaps(),
-            is_repairing: replica.log.is_repairing(),
-            origin: replica.log.origin(),
-        })
-    }
-
-    /// Reads the next batches from `from`; the slice is empty at the log end. Returns `None` if the copy must restart.
-    ///
-    /// # Errors
-    /// If the log cannot be read at that offset, for example because the records have been deleted.
-    pub fn read_to_copy(
-        &self,
-        from: Offset,
-        view: &MoveSource,
-        bytes_max: usize,
-    ) -> Result<Option<LogSlice>, storage::ReadError> {
-        let replica = self.replica.lock();
-        if !is_online(&replica) || replica.truncations != view.truncations {
-            return Ok(None);
-        }
-        let end = replica.log.log_end_offset();
-        replica.log.read(from, end, bytes_max, true).map(Some)
+        self.replica.lock().move_source()
     }
 
     /// Returns the total size in bytes of the segments that end after `offset`.
@@ -140,7 +141,7 @@ impl Partition {
     /// Freezes the log. Returns `None` if the copy must restart.
     pub fn freeze(self: &Arc<Self>, view: &MoveSource) -> Option<FreezeGuard> {
         let mut replica = self.replica.lock();
-        if !is_online(&replica) || replica.truncations != view.truncations || replica.is_frozen {
+        if replica.is_frozen || !replica.move_source()?.continues(view) {
             return None;
         }
         replica.is_frozen = true;
@@ -161,31 +162,78 @@ impl Partition {
     /// (`ReplicaManager.maybeReplaceCurrentWithFutureReplica`).
     ///
     /// # Errors
-    /// Returns the copy if the replica is offline, or if the logs differ in end offset or latest leader epoch.
-    pub fn replace_log(&self, mut copy: Log, directory: usize, _guard: &FreezeGuard) -> Result<Log, Box<Log>> {
+    /// Returns the copy if the replica is offline, or its log has changed since `origin`.
+    pub fn replace_log(
+        &self,
+        mut copy: Log,
+        directory: usize,
+        origin: &MoveSource,
+        _guard: &FreezeGuard,
+    ) -> Result<Log, Box<Log>> {
         let mut replica = self.replica.lock();
-        let same =
-            replica.log.log_end_offset() == copy.log_end_offset() && replica.log.latest_epoch() == copy.latest_epoch();
         // Retention and DeleteRecords advance the start offset of a frozen log too.
-        if !same || !is_online(&replica) || copy.set_log_start_offset(replica.log.log_start_offset()).is_err() {
+        if !replica.may_replace_log(&copy, origin) || copy.set_log_start_offset(replica.log.log_start_offset()).is_err()
+        {
             return Err(Box::new(copy));
         }
         self.replica.set_disk(copy.disk().clone());
         self.changes.on_moved(directory);
-        let config = replica.log.config().clone();
+        copy.set_config(replica.log.config().clone());
         let old = std::mem::replace(&mut *replica.log, copy);
-        replica.log.set_config(config);
-        if old.was_compactable() {
-            replica.log.mark_compactable();
-        }
-        let high_watermark = replica.state.high_watermark();
-        replica.log.release_transactions(high_watermark);
-        replica.moves += 1;
         DirectoryAction::Moved.emit(self.id);
+        self.on_log_replaced(&mut replica);
         Ok(old)
     }
-}
 
-fn is_online(replica: &LockGuard<'_, Replica>) -> bool {
-    !matches!(replica.state.role(), ReplicaRole::Offline)
+    /// Like [`Self::replace_log`], for a closed copy in the same log directory. Returns `None` if nothing was replaced.
+    pub async fn replace_log_in_place(
+        &self,
+        copy: &Log,
+        origin: &MoveSource,
+        _guard: &FreezeGuard,
+    ) -> Option<RetiredLog> {
+        loop {
+            let running = {
+                let mut replica = self.replica.lock();
+                match replica.log.wait_for_tasks() {
+                    Some(running) => running,
+                    None if replica.may_replace_log(copy, origin) => {
+                        return self.exchange_directories(&mut replica, copy);
+                    }
+                    None => return None,
+                }
+            };
+            running.await;
+        }
+    }
+
+    fn exchange_directories(&self, replica: &mut LockGuard<'_, Replica>, copy: &Log) -> Option<RetiredLog> {
+        let (name, is_kept) = (self.directory_name(), replica.repair.is_some_and(|repair| repair.accepts_loss));
+        let retired =
+            if is_kept { directory::stray_name(&name) } else { directory::deleted_name(&name, runtime::rand::uuid()) };
+        replica
+            .log
+            .replace_with(copy.directory(), &retired, wall_now())
+            .inspect_err(|error| self.fail(replica, error))
+            .ok()?;
+        self.on_log_replaced(replica);
+        Some(if is_kept { RetiredLog::Stray } else { RetiredLog::Deleted(retired) })
+    }
+
+    fn on_log_replaced(&self, replica: &mut LockGuard<'_, Replica>) {
+        replica.moves += 1;
+        let (start, end) = (replica.log.log_start_offset(), replica.log.log_end_offset());
+        if end < replica.state.log_end_offset() {
+            replica.state.on_truncated(start, end);
+        }
+        self.end_repair(replica);
+        let (high_watermark, leader_epoch) = (replica.state.high_watermark(), replica.state.leader_epoch());
+        replica.log.release_transactions(high_watermark);
+        // The copy knows only the leader epochs that have batches.
+        if replica.state.is_elected()
+            && let Err(error) = replica.log.assign_epoch(leader_epoch)
+        {
+            self.fail(replica, &error);
+        }
+    }
 }

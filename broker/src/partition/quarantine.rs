@@ -9,11 +9,7 @@
 //! - There was an unclean election, and the log has no batch of that leader epoch or a later one
 //!   (`PartitionImage::unclean_epoch`) and has not matched a leader's log since.
 //! - The truncation goes below the high watermark.
-//!
-//! The records after a gap are quarantined too, but only until they are re-replicated
-//! (`broker/src/replica_manager/repairs.rs`).
 
-use super::context::PendingRepair;
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
@@ -44,23 +40,7 @@ pub(super) enum QuarantineState {
     /// The copy is in progress.
     Copying,
     /// The records from `from` to the log end were copied, as of the given truncation count and leader epoch.
-    Copied {
-        from: Offset,
-        log_end_offset: Offset,
-        truncations: u64,
-        leader_epoch: LeaderEpoch,
-        /// Why they were copied.
-        cause: QuarantineCause,
-    },
-}
-
-/// Why a truncation quarantines records, which determines how long they are kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum QuarantineCause {
-    /// The leader may not have the records. They stay for `log.stray.retention.ms`.
-    Divergence,
-    /// The records follow a gap, and the leader's log covers them. They stay until they are re-replicated.
-    Gap,
+    Copied { from: Offset, log_end_offset: Offset, truncations: u64, leader_epoch: LeaderEpoch },
 }
 
 /// The reason why records were not quarantined.
@@ -73,12 +53,18 @@ enum QuarantineError {
 }
 
 impl Replica {
+    /// Returns the last leader epoch in which the log is known to have been a prefix of the leader's.
+    pub(super) fn last_agreed_epoch(&self) -> Option<LeaderEpoch> {
+        // The CRC does not cover a batch's leader epoch. An epoch above the partition's is corrupt and is ignored.
+        self.log.latest_epoch().filter(|epoch| *epoch <= self.state.leader_epoch()).max(self.agreed_epoch)
+    }
+
     /// See [`Partition::fetch_pause`].
     pub(super) fn fetch_pause(&self) -> Option<Duration> {
         if self.is_flushing {
             return Some(FLUSH_PAUSE);
         }
-        (self.quarantine == QuarantineState::Copying || self.is_truncating).then_some(COPY_PAUSE)
+        (self.quarantine == QuarantineState::Copying).then_some(COPY_PAUSE)
     }
 }
 
@@ -91,32 +77,21 @@ impl Partition {
 
     /// Returns whether a truncation to `to` must wait for the removed records to be quarantined, and starts the copy if
     /// needed.
-    pub(super) fn start_quarantine(
-        self: &Arc<Self>,
-        replica: &mut LockGuard<'_, Replica>,
-        to: Offset,
-        cause: QuarantineCause,
-    ) -> bool {
+    pub(super) fn start_quarantine(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>, to: Offset) -> bool {
         let log_end_offset = replica.state.log_end_offset();
         if mutated!("truncates-without-copy", to >= log_end_offset, true) {
             return false;
         }
-        let current_epoch = replica.state.leader_epoch();
-        // The copy of the records after a gap may have been deleted, so it permits only the truncation it was made for.
         match replica.quarantine {
             QuarantineState::Copying => true,
-            QuarantineState::Copied { from, log_end_offset: end, truncations, leader_epoch, cause: copied_for }
-                if from <= to
-                    && end == log_end_offset
-                    && truncations == replica.truncations
-                    && (copied_for == QuarantineCause::Divergence
-                        || (cause == copied_for && leader_epoch == current_epoch)) =>
+            QuarantineState::Copied { from, log_end_offset: end, truncations, .. }
+                if from <= to && end == log_end_offset && truncations == replica.truncations =>
             {
                 false
             }
             QuarantineState::Idle | QuarantineState::Copied { .. } => {
                 replica.quarantine = QuarantineState::Copying;
-                task::spawn("log-quarantine", self.clone().run_quarantine(to, cause));
+                task::spawn("log-quarantine", self.clone().run_quarantine(to));
                 true
             }
         }
@@ -125,101 +100,30 @@ impl Partition {
     /// Returns whether this log may hold the only copy of acknowledged records: there was an unclean election, the log
     /// has no batch of that leader epoch or a later one, and it has not matched a leader's log since.
     pub(super) fn may_be_last_copy(&self, replica: &Replica) -> bool {
-        // The CRC does not cover a batch's leader epoch. An epoch above the partition's is corrupt and is ignored.
-        let latest_epoch = replica.log.latest_epoch().filter(|epoch| *epoch <= replica.state.leader_epoch());
-        latest_epoch.max(replica.agreed_epoch) < self.unclean_epoch()
+        replica.last_agreed_epoch() < self.unclean_epoch()
     }
 
-    /// Returns whether to keep the log when the replica leaves the assignment, because it has records from before an
-    /// unclean election. Having followed the elected leader is not enough: a fetch does not reveal earlier gaps in the
-    /// leader's log.
+    /// Returns whether to keep the log when the replica leaves the assignment, because an unclean election may have
+    /// passed its records over.
     pub fn predates_unclean_election(&self) -> bool {
         let replica = self.replica.lock();
-        let oldest_epoch = replica.log.epoch_for(replica.log.log_start_offset());
-        let oldest_epoch = oldest_epoch.filter(|epoch| *epoch <= replica.state.leader_epoch());
-        replica.log.size() > 0 && oldest_epoch < self.unclean_epoch()
+        replica.log.size() > 0 && self.may_be_last_copy(&replica)
     }
 
-    /// Describes the repair of this replica, whose data is now in `stray` and needs `bytes` more space to be copied.
-    pub fn pending_repair(&self, stray: String, bytes: u64) -> PendingRepair {
-        PendingRepair {
-            partition: self.id,
-            directory: self.directory(),
-            stray,
-            bytes,
-            unclean_epoch: self.unclean_epoch(),
-            predates_unclean_election: self.predates_unclean_election(),
-        }
-    }
-
-    /// Returns whether the committed records of this log are safe without it.
-    fn is_redundant(&self) -> bool {
-        let image = self.context.image.get();
-        let has_spares = image.partition(self.id).is_some_and(|state| self.context.has_spare_copies(state));
-        has_spares && !self.predates_unclean_election()
-    }
-
-    /// Returns whether the log is a partial copy that started empty, with no unclean election since. It has never been
-    /// in the ISR, so no acknowledgement depends on it.
-    fn is_disposable(&self, replica: &Replica) -> bool {
-        replica.log.origin().is_some_and(|origin| self.unclean_epoch() <= Some(origin.leader_epoch))
-    }
-
-    fn unclean_epoch(&self) -> Option<LeaderEpoch> {
+    /// Returns the leader epoch of the last unclean election.
+    pub fn unclean_epoch(&self) -> Option<LeaderEpoch> {
         self.context.image.get().partition(self.id)?.unclean_epoch
     }
 
-    async fn run_quarantine(self: Arc<Self>, from: Offset, cause: QuarantineCause) {
-        let state = match self.quarantine(from, cause).await {
-            Ok((state, stray)) => {
-                if cause == QuarantineCause::Gap {
-                    self.context.repairs.insert(self.pending_repair(stray, 0));
-                }
-                state
-            }
+    async fn run_quarantine(self: Arc<Self>, from: Offset) {
+        let state = match self.quarantine(from).await {
+            Ok(state) => state,
             Err(error) => {
                 self.on_quarantine_failure(from, error).await;
                 QuarantineState::Idle
             }
         };
         self.replica.lock().quarantine = state;
-    }
-
-    /// Quarantines the records from `restart_at`, or else those after the first gap, before the follower truncates
-    /// there. The leader may not have all of them, or may fail before they are re-replicated. Returns whether the log
-    /// may be truncated. A disposable log starts again without a copy.
-    ///
-    /// If the disk is full, the truncation proceeds only if enough other replicas are known to have the records.
-    pub(super) async fn quarantine_after_gap(&self, restart_at: Option<Offset>, may_be_last_copy: bool) -> bool {
-        let from = {
-            let replica = self.replica.lock();
-            if restart_at.is_some() && self.is_disposable(&replica) {
-                return true;
-            }
-            let from = restart_at.or(replica.log.first_gap().map(|gap| gap.from));
-            from.filter(|from| *from < replica.log.log_end_offset())
-        };
-        let Some(from) = from else { return true };
-        match self.quarantine(from, QuarantineCause::Gap).await {
-            Ok((_, stray)) => {
-                if !may_be_last_copy {
-                    // The truncation frees the space that the new copy needs.
-                    self.context.repairs.insert(self.pending_repair(stray, 0));
-                }
-                true
-            }
-            Err(QuarantineError::Log(error)) if error.is_disk_full() && !may_be_last_copy && self.is_redundant() => {
-                tracing::warn!(
-                    partition = %self.id, topic = %self.topic, %from, %error,
-                    "no space to quarantine records; truncating and re-replicating them from the leader"
-                );
-                true
-            }
-            Err(error) => {
-                self.on_quarantine_failure(from, error).await;
-                false
-            }
-        }
     }
 
     /// Handles a failed quarantine copy and waits for the retry backoff.
@@ -236,12 +140,8 @@ impl Partition {
         time::sleep(RETRY_BACKOFF).await;
     }
 
-    /// Copies the records starting at `from` to a new `-stray` directory, and returns its name too.
-    async fn quarantine(
-        &self,
-        from: Offset,
-        cause: QuarantineCause,
-    ) -> Result<(QuarantineState, String), QuarantineError> {
+    /// Copies the records starting at `from` to a new `-stray` directory.
+    async fn quarantine(&self, from: Offset) -> Result<QuarantineState, QuarantineError> {
         // Many partitions may truncate at the same time, and they share the disk.
         let _permit = self.context.quarantine_permits[self.directory()].acquire().await;
         let (copy, start) = {
@@ -261,7 +161,7 @@ impl Partition {
             "quarantined records before truncation: the leader may not have them"
         );
         observe::emit(|| ReplicaEvent::Quarantined { partition: self.id, from });
-        Ok((QuarantineState::Copied { from, log_end_offset, truncations, leader_epoch, cause }, directory))
+        Ok(QuarantineState::Copied { from, log_end_offset, truncations, leader_epoch })
     }
 
     async fn copy_to_stray(&self, mut copy: StrayCopy, from: Offset, start: CopyStart) -> Result<(), QuarantineError> {
@@ -331,7 +231,7 @@ impl Replica {
                 truncations == self.truncations && leader_epoch == self.state.leader_epoch()
             }
         };
-        matches!(self.state.role(), ReplicaRole::Follower) && (is_quarantining || self.is_truncating)
+        matches!(self.state.role(), ReplicaRole::Follower) && is_quarantining
     }
 }
 

@@ -4,15 +4,15 @@
 //! flight. `replication::truncation` decides where to truncate a diverging log. Driven by `replication::fetcher`.
 
 use super::Partition;
-use super::failure::shows_cleaning;
 use super::fetching::epoch_end;
 use super::flushing::PendingFlush;
-use super::quarantine::QuarantineCause;
 use super::state::{EpochEnd, FollowerPosition, ReplicaRole, Truncation};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset};
+use protocol::internal::CompactionState;
 use protocol::record_batch::{BatchError, BatchHeader, batches};
+use runtime::sync::LockGuard;
 use runtime::{mutated, observe, sometimes, task};
 use std::sync::Arc;
 use storage::{AppendError, LogError};
@@ -26,6 +26,8 @@ pub struct LeaderData<'a> {
     pub high_watermark: Offset,
     /// The first offset that the leader still retains.
     pub log_start_offset: Offset,
+    /// What compaction has removed from the leader's log.
+    pub compaction: CompactionState,
 }
 
 /// The result of applying a fetch response on a follower.
@@ -60,6 +62,9 @@ pub enum FollowerAppendError {
         /// The base offset of the batch.
         received: Offset,
     },
+    /// The log is read-only or outdated, and accepts no batches until it is rebuilt.
+    #[error("the log is being rebuilt")]
+    Rebuilding,
     /// The log rejected the batch, or failed.
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -73,6 +78,7 @@ impl FollowerAppendError {
     pub fn error_code(&self) -> ErrorCode {
         match self {
             Self::LaterEpoch { .. } | Self::OffsetOverflow { .. } => ErrorCode::CorruptMessage,
+            Self::Rebuilding => ErrorCode::KafkaStorageError,
             Self::Append(error) => error.error_code(),
             Self::Log(error) => error.error_code(),
         }
@@ -99,11 +105,10 @@ impl super::Replica {
         let is_follower =
             matches!(self.state.role(), ReplicaRole::Follower) && self.state.leader_epoch() == leader_epoch;
         let fetch_offset = fetch_offset(self);
-        let is_refetch = self.log.first_gap().is_some() || batch_to_confirm(self).is_some();
         is_follower.then(|| FollowerPosition {
             leader_epoch,
             fetch_offset,
-            last_fetched_epoch: match is_refetch {
+            last_fetched_epoch: match self.log.unconfirmed_batch().is_some() {
                 true => self.log.epoch_for(fetch_offset.plus(-1)),
                 false => self.log.latest_epoch(),
             },
@@ -119,17 +124,19 @@ impl Partition {
         self.replica.lock().follower_position(leader_epoch)
     }
 
-    /// Checks the log after the leader had the fetch offset but did not know the last fetched epoch. If that epoch is
-    /// later than the current leader epoch, no leader ever wrote it, so the log is corrupt.
-    pub fn check_last_epoch(&self, position: &FollowerPosition) {
-        if let Some(last) = position
-            .last_fetched_epoch
-            .filter(|last| mutated!("corrupt-epoch-is-trusted", *last > position.leader_epoch, false))
-        {
-            let what =
-                format!("log ends in leader epoch {last}, but the current leader epoch is {}", position.leader_epoch);
-            self.on_failure(&corrupt_epoch_error(self, what));
-        }
+    /// Truncates the last leader epoch of the log, which no leader can have written: it is later than the current one,
+    /// or than that of the leader's next batch. The CRC does not cover it (`DefaultRecordBatch`). Kafka trusts it, and
+    /// `Partition.readRecords` then fails every fetch with `OFFSET_OUT_OF_RANGE`.
+    ///
+    /// # Errors
+    /// If the disk fails, which takes the replica offline.
+    pub fn discard_last_epoch(self: &Arc<Self>, position: &FollowerPosition) -> Result<ReplicationResult, LogError> {
+        let start = {
+            let mut replica = self.replica.lock();
+            let last = replica.log.epochs().last().filter(|_| is_current(&replica, position)).map(|it| it.start_offset);
+            last.filter(|start| !self.start_quarantine(&mut replica, *start))
+        };
+        self.truncate(position, |_| start.map_or(Truncation::None, Truncation::To))
     }
 
     /// Appends the leader's response to a fetch from `position` (`ReplicaFetcherThread.processPartitionData`), up to
@@ -148,22 +155,31 @@ impl Partition {
             sometimes!(true, "follower discarded a stale fetch response");
             return Ok(ReplicationResult::default());
         }
-        if self.close_gap(&mut replica, data) {
-            return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
-        }
         let records = appendable(data, position)?;
-        if let Some(own) = batch_to_confirm(&replica) {
-            match is_same_batch(&own, records, data.high_watermark) {
+        if let Some(own) = replica.log.unconfirmed_batch() {
+            match is_same_batch(&own, records, data) {
                 Some(true) => replica.log.confirm_last_batch(),
                 Some(false) => {
                     drop(replica);
-                    return Ok(self.truncate(position, None, |_| Truncation::To(own.base_offset))?);
+                    return Ok(self.truncate(position, |_| Truncation::To(own.base_offset))?);
                 }
                 None => {}
             }
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
         }
         replica.check_not_frozen()?;
+        let continued = self.continue_from(&mut replica, data.compaction);
+        let Some(compaction) = continued.filter(|_| !replica.log.is_read_only()) else {
+            // No replica can supply the records that the leader has deleted.
+            self.follow_log_start(&mut replica, data.log_start_offset)?;
+            return Err(FollowerAppendError::Rebuilding);
+        };
+        if compaction != replica.log.compaction_state() {
+            let durable =
+                replica.log.set_compaction_state(compaction).inspect_err(|error| self.fail(&mut replica, error))?;
+            let pending_sync = Some(self.spawn_sync(&mut replica, durable));
+            return Ok(ReplicationResult { is_current: true, flush: None, pending_sync });
+        }
         replica.agreed_epoch = Some(position.leader_epoch);
         let before = replica.log.log_end_offset();
         if !records.is_empty()
@@ -176,7 +192,8 @@ impl Partition {
                 }
                 // A leader's epochs never decrease, so the last local batch must be corrupt.
                 AppendError::LeaderEpochDecreased { .. } => {
-                    self.fail(&mut replica, &corrupt_epoch_error(self, error.to_string()));
+                    drop(replica);
+                    return Ok(self.discard_last_epoch(position)?);
                 }
                 AppendError::Producer(_) | AppendError::TooLarge { .. } | AppendError::Invalid(_) => {}
             }
@@ -187,12 +204,7 @@ impl Partition {
         if replica.state.on_follower_append(log_end_offset, data.high_watermark).is_some() {
             self.on_high_watermark_raised(&mut replica);
         }
-        // The leader's log start offset is below its high watermark, but this log may end before both.
-        let start = data.log_start_offset.min(replica.state.log_end_offset());
-        if start > replica.state.log_start_offset() {
-            replica.log.set_log_start_offset(start).inspect_err(|error| self.fail(&mut replica, error))?;
-            replica.state.on_log_start(start);
-        }
+        self.follow_log_start(&mut replica, data.log_start_offset)?;
         Ok(ReplicationResult {
             is_current: true,
             flush: self.flush_if_needed(&mut replica, before),
@@ -200,33 +212,29 @@ impl Partition {
         })
     }
 
-    /// Advances the log start offset to `leader_start` if that is past the first gap, because the leader has deleted
-    /// the missing records. Returns whether the gap was skipped.
-    ///
-    /// # Errors
-    /// If the disk fails, which takes the replica offline.
-    pub fn skip_deleted_gap(&self, position: &FollowerPosition, leader_start: Offset) -> Result<bool, LogError> {
-        let mut replica = self.replica.lock();
-        let is_behind = replica.log.first_gap().is_some_and(|gap| gap.to <= leader_start);
-        if !is_current(&replica, position) || !is_behind || leader_start >= replica.state.log_end_offset() {
-            return Ok(false);
+    fn follow_log_start(
+        &self,
+        replica: &mut LockGuard<'_, super::Replica>,
+        leader_start: Offset,
+    ) -> Result<(), LogError> {
+        // The leader's log start offset is below its high watermark, but this log may end before both.
+        let start = leader_start.min(replica.state.log_end_offset());
+        if start > replica.state.log_start_offset() {
+            replica.log.set_log_start_offset(start).inspect_err(|error| self.fail(replica, error))?;
+            replica.state.on_log_start(start);
         }
-        replica.log.set_log_start_offset(leader_start).inspect_err(|error| self.fail(&mut replica, error))?;
-        replica.state.on_log_start(leader_start);
-        Ok(true)
+        Ok(())
     }
 
     /// Truncates the log at the divergence that the leader reported for a fetch from `position`
     /// (`AbstractFetcherThread.truncateOnFetchResponse`). The leader's high watermark and log start offset arrive with
     /// the next fetch. Records that may have been acknowledged are quarantined first, and a later call truncates them.
-    /// `leader_end` is the leader's log end offset, if the caller has looked it up.
     ///
     /// # Errors
     /// If the disk fails, which takes the replica offline.
     pub fn truncate(
         self: &Arc<Self>,
         position: &FollowerPosition,
-        leader_end: Option<Offset>,
         decide: impl FnOnce(&TruncationView<'_>) -> Truncation,
     ) -> Result<ReplicationResult, LogError> {
         let mut replica = self.replica.lock();
@@ -235,8 +243,12 @@ impl Partition {
         }
         let truncation = decide(&TruncationView { log_end_offset: fetch_offset(&replica), log: &replica.log });
         let has_records = replica.log.size() > 0;
-        if let Some((from, cause)) = self.records_to_quarantine(&replica, truncation, leader_end)
-            && self.start_quarantine(&mut replica, from, cause)
+        // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
+        // inside a batch. Records that the leader has deleted are not quarantined.
+        if let Truncation::To(from) | Truncation::RestartAt(from) = truncation
+            && has_records
+            && (from < replica.state.high_watermark() || self.may_be_last_copy(&replica))
+            && self.start_quarantine(&mut replica, from)
         {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
         }
@@ -245,8 +257,6 @@ impl Partition {
             replica.check_not_frozen()?;
             replica.truncations += 1;
         }
-        // Skipping a deleted gap raises the high watermark over batches that no leader has compared with its own.
-        let is_verified = replica.agreed_epoch.is_some() || replica.log.gaps().iter().all(|gap| gap.is_accepted);
         let done = match truncation {
             Truncation::None => return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() }),
             Truncation::To(offset) => {
@@ -255,9 +265,7 @@ impl Partition {
             // The replica may be elected before the leader sends its producer state, so keep the state of committed
             // batches. After an unclean election that is unsafe: the leader may have had other batches at these
             // offsets.
-            Truncation::RestartAt(offset)
-                if offset <= high_watermark && is_verified && !self.may_be_last_copy(&replica) =>
-            {
+            Truncation::RestartAt(offset) if offset <= high_watermark && !self.may_be_last_copy(&replica) => {
                 let producers = replica.log.producers().below(offset);
                 replica.log.truncate_fully_with_producers(producers)
             }
@@ -281,45 +289,11 @@ impl Partition {
             leader_epoch: position.leader_epoch,
             truncated_to,
         });
+        self.update_repair(&mut replica);
         replica.wake_all_fetches();
         let pending_sync = (!durable.is_done()).then(|| self.spawn_sync(&mut replica, durable));
         Ok(ReplicationResult { is_current: true, flush: None, pending_sync })
     }
-
-    /// Returns the offset from which a truncation removes records and why they may have been acknowledged, if they may.
-    fn records_to_quarantine(
-        &self,
-        replica: &super::Replica,
-        truncation: Truncation,
-        leader_end: Option<Offset>,
-    ) -> Option<(Offset, QuarantineCause)> {
-        let (from, is_past_gap) = match truncation {
-            Truncation::To(offset) => (offset, false),
-            // Records that the leader has deleted are not quarantined. Later records exist only if this log has a gap,
-            // at which the high watermark stops although they may be committed.
-            Truncation::RestartAt(offset) => (offset, replica.log.is_missing_records()),
-            Truncation::None => return None,
-        };
-        let cause = if from < replica.state.high_watermark() || self.may_be_last_copy(replica) {
-            QuarantineCause::Divergence
-        } else if !is_past_gap {
-            return None;
-        } else if leader_end.is_some_and(|end| end >= replica.state.log_end_offset()) {
-            QuarantineCause::Gap
-        } else {
-            QuarantineCause::Divergence
-        };
-        // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
-        // inside a batch.
-        (replica.log.size() > 0).then_some((from, cause))
-    }
-}
-
-/// Builds the error for a batch with a corrupt leader epoch. The CRC does not cover the epoch (`DefaultRecordBatch`),
-/// so only a comparison with the leader's log detects it. Kafka's `LeaderEpochFileCache` trusts the epoch, and if the
-/// leader does not know it, `Partition.readRecords` fails every fetch with `OFFSET_OUT_OF_RANGE`.
-fn corrupt_epoch_error(partition: &Partition, reason: String) -> LogError {
-    LogError::Malformed { path: partition.directory_name(), reason }
 }
 
 /// Returns the batches before the first one of a later leader epoch. Rejects a base offset that is far too high.
@@ -354,27 +328,19 @@ pub(super) fn is_current(replica: &super::Replica, position: &FollowerPosition) 
         && fetch_offset(replica) == position.fetch_offset
 }
 
-/// Returns the last batch if the follower must fetch it again, to compare it with the leader's. A batch whose leader
-/// epoch has risen by a flipped bit could pass for the leader's batch of that epoch, and hide a divergence.
-/// [`Partition::check_last_epoch`] handles an epoch that has not begun yet.
-fn batch_to_confirm(replica: &super::Replica) -> Option<BatchHeader> {
-    let batch = replica.log.unconfirmed_batch()?;
-    (batch.leader_epoch <= replica.state.leader_epoch() && !replica.log.is_missing_records()).then_some(batch)
-}
-
 /// Returns whether the leader's `records` start with `own`, or `None` if the leader has withheld them, as it does when
-/// it is throttled. A batch that the leader has compacted or lost counts as the same.
-fn is_same_batch(own: &BatchHeader, records: &[u8], high_watermark: Offset) -> Option<bool> {
+/// it is throttled. If the leader has compacted the batch, only its leader epoch can be compared.
+fn is_same_batch(own: &BatchHeader, records: &[u8], data: &LeaderData<'_>) -> Option<bool> {
+    let is_compacted = data.compaction.compacted_below > own.base_offset;
     match batches(records).next() {
-        Some(Ok((header, batch))) => Some(header == *own || shows_cleaning(batch, own.base_offset)),
+        Some(Ok((header, _))) => Some(header == *own || is_compacted && header.leader_epoch == own.leader_epoch),
         Some(Err(_)) => None,
-        None => (high_watermark <= own.base_offset).then_some(false),
+        None => (data.high_watermark <= own.base_offset).then_some(false),
     }
 }
 
-/// Returns the follower's next fetch offset: the log end offset, or the start of the first gap or of an unconfirmed
-/// batch.
+/// Returns the follower's next fetch offset: the log end offset, or the start of a last batch that it must compare with
+/// the leader's. A batch whose leader epoch has risen by a flipped bit could otherwise hide a divergence.
 fn fetch_offset(replica: &super::Replica) -> Offset {
-    let end = batch_to_confirm(replica).map_or(replica.state.log_end_offset(), |batch| batch.base_offset);
-    replica.log.first_gap().map_or(end, |gap| gap.from.min(end))
+    replica.log.unconfirmed_batch().map_or(replica.state.log_end_offset(), |batch| batch.base_offset)
 }

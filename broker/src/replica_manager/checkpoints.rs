@@ -7,10 +7,10 @@
 //! does when an append fails.
 
 use super::retention::sync_before_deletion;
-use super::{Checkpoints, LogDirectory, OpenFailure, ReplicaManager};
+use super::{Checkpoints, LogDirectory, ReplicaManager};
 use crate::partition::changes::Job;
 use crate::partition::{Partition, STALL_WAIT_MAX};
-use collections::{SortedMap, SortedSet};
+use collections::SortedSet;
 use futures_util::future::{join_all, join3};
 use protocol::ids::{BrokerEpoch, Offset, PartitionIndex};
 use runtime::sync::{Shutdown, mpsc};
@@ -97,7 +97,6 @@ impl ReplicaManager {
                     let is_due = time::now() >= retention_at;
                     self.refresh_log_starts(dir_index).await;
                     self.refresh_cleaner_offsets(dir_index).await;
-                    self.finish_repairs(dir_index).await;
                     self.delete_old_segments(dir_index, is_due).await;
                     self.write_metadata_checkpoint(dir_index).await;
                     start_at = time::now() + LOG_START_INTERVAL;
@@ -383,11 +382,11 @@ fn checkpoint_of(partitions: &[Arc<Partition>], offset: impl Fn(&Partition) -> O
 /// Rewrites a checkpoint file if its contents changed, retaining the entries of logs that could not be opened.
 async fn replace(
     directory: &LogDirectory,
-    (current, unopened): (&mut Checkpoint, &SortedMap<(String, PartitionIndex), OpenFailure>),
+    (current, unopened): (&mut Checkpoint, &SortedSet<(String, PartitionIndex)>),
     mut next: Checkpoint,
     name: &str,
 ) -> Result<(), LogError> {
-    for (topic, partition) in unopened.keys() {
+    for (topic, partition) in unopened {
         if let Some(offset) = current.get(topic, *partition) {
             next.set(topic, *partition, offset);
         }

@@ -2,8 +2,8 @@
 //! dirtiest first (`LogCleaner`).
 //!
 //! The log decides which records to remove. The first dirty offset is written to `cleaner-offset-checkpoint` only after
-//! the cleaned segments are durable. A log that changes during compaction is retried in the next round. A log with
-//! unreadable records is marked uncleanable, as in Kafka, until the broker restarts or the log is re-replicated.
+//! the cleaned segments are durable. A log that changes during compaction is retried in the next round. A damaged log
+//! waits for its repair. After any other error it is marked uncleanable, as in Kafka, until the broker restarts.
 //! A log that is blocked by a transaction without a marker is skipped for the rest of the round, and one that is
 //! moving to another log directory until it has moved.
 
@@ -101,8 +101,10 @@ impl ReplicaManager {
                     tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction postponed");
                     return;
                 }
-                // The replica rebuilds the index, and the next round retries.
-                Err(CleanError::Log(error @ LogError::CorruptTransactionIndex { .. })) if !partition.is_corrupt() => {
+                // The replica rebuilds its log or the index, and a later round retries.
+                Err(CleanError::Log(error))
+                    if error.is_corruption() || matches!(error, LogError::CorruptTransactionIndex { .. }) =>
+                {
                     partition.on_compaction_failure(&error);
                     skipped.insert(tp);
                 }

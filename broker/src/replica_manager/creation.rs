@@ -9,14 +9,14 @@
 //! A full disk does not fail the log directory here: the creation is retried.
 
 use super::removal::observe_quarantine;
-use super::{HostedPartition, LogDirectory, OpenFailure, ReplicaManager, ReplicaMap, is_out_of_sync, log_config};
+use super::{HostedPartition, LogDirectory, ReplicaManager, ReplicaMap, is_out_of_sync, log_config};
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::wall_now;
 use collections::SortedMap;
 use metadata::image::{Image, PartitionImage};
-use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, PartitionIndex, TopicPartition};
-use runtime::disk::{Disk, DiskWork};
+use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch,  TopicPartition};
+use runtime::disk::{Disk, DiskWork, OpenMode};
 use runtime::{mutated, reachable, task, time};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,6 @@ impl ReplicaManager {
         while !self.replicas.lock().reserve_name(&name) {
             time::sleep(NAME_POLL_INTERVAL).await;
         }
-        let mut is_unrepaired = false;
         let created = loop {
             if !self.is_creation_current(tp, creation) {
                 break None;
@@ -56,7 +55,6 @@ impl ReplicaManager {
                 Ok(None) => time::sleep(NAME_POLL_INTERVAL).await,
                 Err(error) => {
                     tracing::error!(partition = %tp, %topic, %error, "failed to create log");
-                    is_unrepaired = matches!(error, LogError::NoSpaceToRepair { .. });
                     if !matches!(error, LogError::Offline { .. }) {
                         // Report the replica as lost, so that one with all committed records leads until this one has a
                         // log.
@@ -79,7 +77,7 @@ impl ReplicaManager {
                 adopted.expect("the task neither panics nor is dropped while the broker runs");
             }
             None => {
-                self.replicas.lock().abandon_creation(tp, creation, is_unrepaired);
+                self.replicas.lock().abandon_creation(tp, creation);
                 self.leader_lost.notify_one();
                 self.election_ended.notify_waiters();
             }
@@ -184,7 +182,7 @@ impl ReplicaManager {
         let mut replicas = self.replicas.lock();
         let waits = self.waits_for_leader(tp);
         if waits {
-            replicas.abandon_creation(tp, creation, false);
+            replicas.abandon_creation(tp, creation);
         }
         waits
     }
@@ -230,7 +228,6 @@ impl ReplicaManager {
         let existing = self.find_log(name, |directory| is_new && Some(directory.id) != assigned).await;
         let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, state));
         let disk = &self.directories[dir_index].disk;
-        self.make_room_for_repair(tp, dir_index).await?;
         let config = log_config(&self.topic_configs.get(&image, topic));
         let permit = self.directories[dir_index].creations.acquire().await;
         // The checkpoint entries of a log that could not be opened remain valid while that log exists.
@@ -256,16 +253,13 @@ impl ReplicaManager {
                 let is_other_topic =
                     directory::read_topic_id(disk, name).map_or(is_new, |topic_id| topic_id != tp.topic_id);
                 if !is_out_of_sync && !is_other_topic {
-                    let unopened = self.open_failure(dir_index, topic, tp.partition).await;
-                    return Err(match unopened {
-                        Some(OpenFailure::NoSpaceToRepair) => LogError::NoSpaceToRepair { path: name.to_owned() },
-                        Some(OpenFailure::Corrupt) | None => error,
-                    });
+                    return Err(error);
+                }
+                if !is_other_topic && !directory::has_room(disk, size_of(disk, name)) {
+                    return Err(LogError::io("replace", name, std::io::ErrorKind::StorageFull.into()));
                 }
                 tracing::warn!(partition = %tp, %topic, "quarantining log that cannot be opened");
-                if let Some(stray) = self.quarantine(dir_index, name).filter(|_| !is_other_topic) {
-                    self.begin_repair_of_unopened(tp, dir_index, stray);
-                }
+                self.quarantine(dir_index, name);
                 observe_quarantine(tp);
                 Ok(None)
             }
@@ -290,11 +284,6 @@ impl ReplicaManager {
             }
         }
         None
-    }
-
-    async fn open_failure(&self, dir_index: usize, topic: &str, partition: PartitionIndex) -> Option<OpenFailure> {
-        let checkpoints = self.directories[dir_index].checkpoints.lock().await;
-        checkpoints.unopened.get(&(topic.to_owned(), partition)).copied()
     }
 
     /// Returns whether a local replica still uses this directory name.
@@ -353,6 +342,12 @@ async fn create_empty(
         log.flush().await?;
     }
     Ok(log)
+}
+
+/// Returns the total size of the files in a directory, in bytes.
+fn size_of(disk: &Disk, directory: &str) -> u64 {
+    let size = |name: &str| disk.open(&format!("{directory}/{name}"), OpenMode::Existing)?.len();
+    disk.list(directory).unwrap_or_default().iter().filter_map(|file| size(&file.name).ok()).sum()
 }
 
 async fn has_log(disk: &Disk, name: &str) -> bool {

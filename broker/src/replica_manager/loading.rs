@@ -12,16 +12,13 @@
 //! refuses to start, as Kafka does for any duplicate (`LogManager.loadLog`): a log with a later leader epoch may have
 //! started empty.
 
-use super::{
-    Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, OpenFailure, ReplicaManager, ReplicaMap,
-    log_config,
-};
+use super::{Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, ReplicaManager, ReplicaMap, log_config};
 use crate::event::DirectoryAction;
 use crate::partition::Partition;
 use crate::partition::changes::JobLists;
 use crate::partition::context::DirAssignment;
 use crate::partition::context::{
-    CurrentImage, PendingRepairs, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, wall_now,
+    CurrentImage, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext, SharedExpiryClock, wall_now,
 };
 use crate::throttle::Throttles;
 use crate::topic_configs::TopicConfigCache;
@@ -64,6 +61,8 @@ pub struct ReplicationChannels {
     pub fetching: mpsc::UnboundedReceiver<FetcherCommand>,
     /// Log directory assignments, for AssignReplicasToDirs requests.
     pub assignments: mpsc::UnboundedReceiver<DirAssignment>,
+    /// The replicas whose logs must be rebuilt.
+    pub repairs: mpsc::UnboundedReceiver<TopicPartition>,
 }
 
 /// The result of loading all log directories.
@@ -139,6 +138,7 @@ impl ReplicaManager {
         let (proposals, proposals_rx) = mpsc::unbounded_channel();
         let (fetcher_commands, fetching_rx) = mpsc::unbounded_channel();
         let (assignments, assignments_rx) = mpsc::unbounded_channel();
+        let (repairs, repairs_rx) = mpsc::unbounded_channel();
         let (failures, failures_rx) = mpsc::unbounded_channel();
         let context = Arc::new(ReplicaContext {
             local: config.node_id,
@@ -151,7 +151,7 @@ impl ReplicaManager {
             throttles: Throttles::new(&config.properties),
             expiry: SharedExpiryClock::default(),
             quarantine_permits: opened.iter().map(|_| Semaphore::new(QUARANTINE_COPIES_MAX)).collect(),
-            repairs: PendingRepairs::default(),
+            repairs,
             jobs: JobLists::default(),
         });
         let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), SortedSet::new());
@@ -187,9 +187,14 @@ impl ReplicaManager {
             failures: Lock::new(LockRank::DirectoryFailures, Some(failures_rx)),
             failed: Notify::new(),
             cleaner: Lock::new(LockRank::CleanerStatus, CleanerStatus::default()),
+            brokers: std::sync::OnceLock::new(),
         };
-        let channels =
-            ReplicationChannels { proposals: proposals_rx, fetching: fetching_rx, assignments: assignments_rx };
+        let channels = ReplicationChannels {
+            proposals: proposals_rx,
+            fetching: fetching_rx,
+            assignments: assignments_rx,
+            repairs: repairs_rx,
+        };
         Ok(LoadedReplicas {
             partitions: Arc::new(partitions),
             previous_broker_epoch: proof,
@@ -323,6 +328,7 @@ async fn load_logs(
     let mut checkpoints = opened.directory.checkpoints.lock().await;
     let defaults = default_log_config(&config.properties);
     let mut loading = Vec::new();
+    directory::finish_replacements(disk).await?;
     for (name, kind) in directory::list(disk)? {
         match kind {
             SubdirectoryKind::Log { topic, .. } if topic == METADATA_LOG || directory::is_without_log(disk, &name) => {}
@@ -343,11 +349,11 @@ async fn load_logs(
                     let opened = task::spawn("log-loading", async move {
                         let log = open_log(&defaults, &disk, &location, recovery, (start, cleaned)).await;
                         log.map(|log| location.to_partition(log, high_watermark, context))
-                            .map_err(|error| (location.name, is_clean, error))
+                            .map_err(|error| (location.name, error))
                     });
                     opened.await.unwrap_or_else(|error| {
                         let reason = error.to_string();
-                        Err((path.clone(), is_clean, LogError::Malformed { path, reason }))
+                        Err((path.clone(), LogError::Malformed { path, reason }))
                     })
                 });
             }
@@ -356,10 +362,7 @@ async fn load_logs(
                 directory::remove(disk, &name)?;
                 interrupted.push((topic, partition, number));
             }
-            SubdirectoryKind::Stray => {
-                let is_kept = !directory::remove_unfinished(disk, &name)?;
-                opened.directory.strays.fetch_add(usize::from(is_kept), Ordering::Relaxed);
-            }
+            SubdirectoryKind::Stray => _ = opened.directory.strays.fetch_add(1, Ordering::Relaxed),
             SubdirectoryKind::Other => {}
         }
     }
@@ -370,9 +373,7 @@ async fn load_logs(
         match opened {
             Ok(partition) => found.push(partition),
             Err((.., error)) if error.is_disk_failure() => return Err(error),
-            Err((name, clean, cause)) => {
-                corrupt_logs.extend(mark_unopened(disk, &mut checkpoints, (&name, clean), &cause).await)
-            }
+            Err((name, cause)) => corrupt_logs.extend(mark_unopened(disk, &mut checkpoints, &name, &cause).await),
         }
     }
     if opened.clean {
@@ -382,26 +383,25 @@ async fn load_logs(
     Ok(corrupt_logs)
 }
 
-/// Marks a log that failed to open as corrupt, and as unrecovered unless `is_clean`. Returns its topic and partition.
+/// Marks a log that failed to open as unrecovered. Returns its topic and partition.
 async fn mark_unopened(
     disk: &Disk,
     checkpoints: &mut Checkpoints,
-    (name, is_clean): (&str, bool),
+    name: &str,
     error: &LogError,
 ) -> Option<(String, PartitionIndex)> {
     tracing::error!(directory = name, %error, "failed to open log");
     // The next start may follow a clean shutdown, and must still recover this log.
-    let unrecovered = if is_clean { Ok(()) } else { directory::mark_unrecovered(disk, name) };
-    let marked = match unrecovered.and_then(|()| directory::mark_corrupt(disk, name)) {
+    let marked = match directory::mark_unrecovered(disk, name) {
         Ok(()) => disk.sync_directory(name).await,
         Err(error) => Err(std::io::Error::other(error)),
     };
     if let Err(error) = marked {
-        tracing::warn!(directory = name, %error, "failed to mark log as corrupt: the next start will recover all logs in this log directory");
+        tracing::warn!(directory = name, %error, "failed to mark log as unrecovered: the next start will recover all logs in this log directory");
         checkpoints.is_any_unmarked = true;
     }
     let tp = directory::parse_name(name).map(|(topic, partition)| (topic.to_owned(), partition))?;
-    checkpoints.unopened.insert(tp.clone(), OpenFailure::from(error));
+    checkpoints.unopened.insert(tp.clone());
     Some(tp)
 }
 
@@ -414,7 +414,7 @@ fn incomplete_logs<'a>(
     let (mut incomplete_logs, mut ends) = (Vec::new(), SortedMap::new());
     for log in logs {
         ends.insert((&**log.topic(), log.id().partition), log.extent().end);
-        if log.is_missing_records() {
+        if log.is_damaged() {
             incomplete_logs.push((log.topic().to_string(), log.id().partition));
         }
     }
@@ -486,7 +486,7 @@ fn supersedes(log: &Partition, other: &Partition) -> bool {
     let is_empty = other.status().log_start_offset == inner.end;
     let continues = inner.last_epoch.is_some() && log.epoch_for(inner.end.plus(-1)) == inner.last_epoch;
     let has_deleted_all = log.status().log_start_offset >= inner.end && log.latest_epoch() >= inner.last_epoch;
-    let has_all = outer.missing == 0 && outer.end >= inner.end && (is_empty || continues || has_deleted_all);
+    let has_all = !log.is_damaged() && outer.end >= inner.end && (is_empty || continues || has_deleted_all);
     log.topic() == other.topic() && mutated!("newer-duplicate-wins", has_all, !inner.is_more_complete_than(&outer))
 }
 

@@ -8,41 +8,36 @@
 //! The log is not compacted during the copy ([`crate::partition::compaction`]). As in Kafka, a move does not end while
 //! records arrive faster than its throttle allows.
 //!
+//! A damaged log is repaired by a move, within its own log directory unless another move is running.
+//!
 //! A move that a restart interrupts starts over: the unfinished future log identifies the target directory.
 //! [`crate::partition::moving`], not this module, decides whether an append is allowed.
 //!
 //! A crash during the swap leaves one complete log, or two identical ones. If the next start finds two logs, it keeps
 //! the one that contains the other (`broker/src/replica_manager/loading.rs`).
 
+mod copying;
+mod plan;
+
 use super::ReplicaManager;
 use crate::event::DirectoryAction;
 use crate::partition::Partition;
-use crate::partition::context::{DirAssignment, monotonic_now, wall_now};
-use crate::partition::moving::{FreezeGuard, MoveSource};
+use crate::partition::context::{DirAssignment, wall_now};
+use crate::partition::moving::{FreezeGuard, MoveSource, RetiredLog};
+use copying::FutureLog;
 use metadata::image::Image;
+use plan::CopyPosition;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{Offset, PartitionIndex, TopicPartition};
+use protocol::ids::{PartitionIndex, TopicPartition};
 use runtime::disk::DiskWork;
-use runtime::{mutated, rand, reachable, sometimes, task, time};
+use runtime::{rand, reachable, sometimes, task, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
-use storage::{AppendError, Log, LogError, ReadError, RecoveryMode, directory};
+use storage::{AppendError, Log, LogError, RecoveryMode, directory};
 
-/// The maximum number of bytes to copy in one read.
-const CHUNK_BYTES: usize = 1 << 20;
-/// The maximum number of bytes that are left to copy when the log is frozen.
-const FROZEN_BYTES_MAX: u64 = 16 << 20;
 /// The poll interval while the throttle is exceeded or the metadata does not show the new directory yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Whether `replica.alter.log.dirs.io.max.bytes.per.second` slows a copy down.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Pace {
-    Throttled,
-    /// Producers are waiting for the copy.
-    Unthrottled,
-}
 
 /// An ongoing move of a replica to another log directory. Dropping it cancels the move.
 pub(super) struct ReplicaMove {
@@ -74,8 +69,7 @@ pub struct FutureReplica {
 /// The reason why a future log did not replace the current log.
 #[derive(Debug, thiserror::Error)]
 enum MoveError {
-    /// The log was truncated or its replica was elected since the copy started, or the log is missing records that it
-    /// may still recover. The move starts over.
+    /// The log was truncated since the copy started, or the copy cannot be continued. The move starts over.
     #[error("the log changed during the copy")]
     Changed,
     #[error("the replica is offline")]
@@ -86,8 +80,6 @@ enum MoveError {
     TargetFailed,
     #[error(transparent)]
     Log(#[from] LogError),
-    #[error(transparent)]
-    Read(#[from] ReadError),
     #[error(transparent)]
     Append(#[from] AppendError),
 }
@@ -100,40 +92,6 @@ impl MoveError {
     }
 }
 
-/// Reports a read error of the source log to its partition, as a fetch does.
-fn report_unreadable(partition: &Partition, view: &MoveSource, error: ReadError) -> MoveError {
-    match &error {
-        ReadError::Log(cause) if !partition.on_read_error(cause, view.generation) || cause.is_removed_file() => {
-            MoveError::Changed
-        }
-        ReadError::Log(_) | ReadError::OutOfRange { .. } => MoveError::Read(error),
-    }
-}
-
-/// Reads and verifies the next batches from `from`, if any. Returns them with the offset at which a log must end to
-/// continue with them.
-async fn read_chunk(partition: &Partition, view: &MoveSource, from: Offset) -> Result<(Offset, Vec<u8>), MoveError> {
-    partition.prefetch(DiskWork::Maintenance, from..Offset(i64::MAX), CHUNK_BYTES).await;
-    let chunk = partition.read_to_copy(from, view, CHUNK_BYTES);
-    let chunk = chunk.map_err(|error| report_unreadable(partition, view, error))?.ok_or(MoveError::Changed)?;
-    // If the log has gaps, the next batch may start after the requested offset.
-    let start = chunk.base_offset.min(from);
-    if chunk.slice.is_empty() {
-        return Ok((start, Vec::new()));
-    }
-    let reading = move || chunk.check().map(|()| chunk.slice.read());
-    let bytes = match partition.disk().blocking(DiskWork::Maintenance, reading).await {
-        Ok(Ok(read)) => read,
-        Ok(Err(error)) => return Err(report_unreadable(partition, view, ReadError::Log(error))),
-        Err(error) => Err(error),
-    };
-    let bytes = bytes.map_err(|error| LogError::Malformed {
-        path: partition.directory_name(),
-        reason: format!("read failed: {error}"),
-    })?;
-    Ok((start, bytes))
-}
-
 impl MoveProgress {
     fn record(&self, copy: &Log) {
         self.end_offset.store(copy.log_end_offset().0, Ordering::Relaxed);
@@ -144,7 +102,7 @@ impl MoveProgress {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(MoveError::Cancelled);
         }
-        partition.move_source().map(|_| ()).ok_or(MoveError::Offline)
+        if partition.is_offline() { Err(MoveError::Offline) } else { Ok(()) }
     }
 }
 
@@ -190,9 +148,19 @@ impl ReplicaManager {
             return DirectoryAction::MoveCancelled.emit(tp);
         }
         DirectoryAction::MoveStarted.emit(tp);
+        moves.in_progress.insert(tp, self.spawn_move(partition, to));
+    }
+
+    /// Starts to rebuild a log in its own log directory, unless it is being copied already.
+    pub(super) fn start_rebuild(self: &Arc<Self>, partition: &Arc<Partition>) {
+        let start = || self.spawn_move(partition.clone(), partition.directory());
+        self.moves.lock().in_progress.entry(partition.id()).or_insert_with(start);
+    }
+
+    fn spawn_move(self: &Arc<Self>, partition: Arc<Partition>, to: usize) -> ReplicaMove {
         let progress = Arc::new(MoveProgress::default());
         task::spawn("log-move", self.clone().run_move(partition, to, progress.clone()));
-        moves.in_progress.insert(tp, ReplicaMove { to, progress });
+        ReplicaMove { to, progress }
     }
 
     /// Returns the future replicas that are being copied into a log directory.
@@ -203,7 +171,7 @@ impl ReplicaManager {
             into.map(|(tp, ongoing)| (*tp, ongoing.progress.clone())).collect()
         };
         let describe = |(tp, progress): (TopicPartition, Arc<MoveProgress>)| {
-            let partition = self.get(tp)?;
+            let partition = self.get(tp).filter(|partition| partition.directory() != number)?;
             let end_offset = progress.end_offset.load(Ordering::Relaxed);
             Some(FutureReplica {
                 topic: partition.topic().clone(),
@@ -263,18 +231,15 @@ impl ReplicaManager {
                 // Keep the future log: it identifies the target directory after the next start.
                 Err(MoveError::Offline) => break,
                 Err(error) => {
-                    tracing::warn!(partition = %partition.id(), %error, "replica move between log directories aborted");
                     if !matches!(error, MoveError::Cancelled) {
+                        tracing::warn!(partition = %partition.id(), %error, "copy of a log aborted");
                         DirectoryAction::MoveAborted.emit(partition.id());
                     }
                     if error.is_target_disk_failure() {
                         self.fail_directory(to);
                     }
                     self.discard(to, &name).await;
-                    // An assignment would overwrite the report that the replica is corrupt.
-                    if !matches!(&error, MoveError::Read(ReadError::Log(cause)) if cause.is_corruption()) {
-                        self.correct_assignment(&self.context.image.get(), partition);
-                    }
+                    self.correct_assignment(&self.context.image.get(), partition);
                     break;
                 }
             }
@@ -289,18 +254,26 @@ impl ReplicaManager {
         progress: &MoveProgress,
     ) -> Result<(), MoveError> {
         progress.check(partition)?;
-        if partition.is_missing_records() {
-            return Err(MoveError::Changed);
-        }
         let _pause = partition.pause_compaction();
-        let view = partition.move_source().ok_or(MoveError::Offline)?;
-        let (disk, tp) = (self.directories[to].disk.clone(), partition.id());
-        let mut copy = Log::create(&disk, name, tp.topic_id, tp.partition, view.config.clone(), wall_now()).await?;
-        if view.has_gaps {
-            copy.allow_gaps()?;
+        let origin = &partition.move_source().ok_or(MoveError::Offline)?;
+        let (disk, tp, is_in_place) = (self.directories[to].disk.clone(), partition.id(), partition.directory() == to);
+        let mut log = Log::create(&disk, name, tp.topic_id, tp.partition, origin.config.clone(), wall_now()).await?;
+        if origin.has_gaps {
+            log.allow_gaps()?;
         }
-        self.converge(partition, &view, &mut copy, progress).await?;
-        if self.directories.len() > 1 {
+        partition.locate_damage().await;
+        let mut copy = FutureLog {
+            manager: self,
+            partition,
+            origin,
+            progress,
+            log,
+            is_in_place,
+            position: CopyPosition::default(),
+            peers: None,
+        };
+        copy.converge().await?;
+        if !is_in_place {
             self.assign(tp, to);
             while self.assigned_directory(&self.context.image.get(), tp) != Some(to) {
                 progress.check(partition)?;
@@ -309,23 +282,46 @@ impl ReplicaManager {
                 }
                 time::sleep(POLL_INTERVAL).await;
             }
+            copy.converge().await?;
         }
-        self.converge(partition, &view, &mut copy, progress).await?;
-        let held = partition.freeze(&view).ok_or(MoveError::Changed)?;
-        self.catch_up(partition, &view, &mut copy, progress, Pace::Unthrottled).await?;
-        let latest = partition.move_source().ok_or(MoveError::Offline)?;
-        let end = copy.log_end_offset();
-        for epoch in latest.epochs.iter().filter(|epoch| epoch.start_offset >= end) {
-            copy.assign_epoch(epoch.leader_epoch, epoch.start_offset).await?;
-        }
-        if latest.log_start_offset > copy.log_start_offset() {
-            copy.set_log_start_offset(latest.log_start_offset)?;
-        }
-        copy.set_repairing(latest.is_repairing)?;
-        copy.set_origin(latest.origin)?;
+        let held = partition.freeze(origin).ok_or(MoveError::Changed)?;
+        copy.catch_up(true).await?;
+        let mut copy = copy.log;
         copy.close()?.await?;
-        drop(copy);
-        self.swap_in(partition, to, name, &latest, held).await
+        match is_in_place {
+            true => self.swap_in_place(partition, copy, origin, held).await,
+            false => self.swap_in(partition, to, name, origin, held).await,
+        }
+    }
+
+    /// Swaps the future log in for the current log of the same log directory.
+    async fn swap_in_place(
+        &self,
+        partition: &Partition,
+        copy: Log,
+        origin: &MoveSource,
+        held: FreezeGuard,
+    ) -> Result<(), MoveError> {
+        let number = partition.directory();
+        // Another replica may have compacted its part less far.
+        partition.forget_compaction();
+        self.checkpoint_cleaner_offsets(number).await;
+        let checkpoints = self.directories[number].checkpoints.lock().await;
+        if checkpoints.first_dirty_offsets.get(partition.topic(), partition.id().partition).is_some() {
+            return Err(MoveError::TargetFailed);
+        }
+        drop(checkpoints);
+        let retired = partition.replace_log_in_place(&copy, origin, &held).await.ok_or(MoveError::Changed)?;
+        if let Err(error) = copy.disk().sync_directory("").await {
+            partition.on_failure(&LogError::io("sync", copy.disk().root(), error));
+            return Ok(());
+        }
+        drop(held);
+        match retired {
+            RetiredLog::Deleted(name) => self.remove_later(number, name, partition.file_delete_delay()),
+            RetiredLog::Stray => drop(self.directories[number].strays.fetch_add(1, Ordering::Relaxed)),
+        }
+        Ok(())
     }
 
     /// Renames the future log and swaps it in for the current log.
@@ -343,9 +339,9 @@ impl ReplicaManager {
         let io = |error| LogError::Malformed { path: final_name.clone(), reason: format!("rename failed: {error}") };
         disk.rename(name, &final_name).map_err(io)?;
         disk.sync_directory("").await.map_err(io)?;
-        let start_state = (RecoveryMode::Clean, view.log_start_offset);
+        let start_state = (RecoveryMode::Clean, partition.status().log_start_offset);
         let opened = Log::open_from(&disk, &final_name, view.config.clone(), start_state, wall_now()).await;
-        let switched = opened.map(|copy| partition.replace_log(copy, to, &held));
+        let switched = opened.map(|copy| partition.replace_log(copy, to, view, &held));
         drop(held);
         match switched {
             Ok(Ok(old)) => {
@@ -366,64 +362,6 @@ impl ReplicaManager {
         }
     }
 
-    /// Copies and flushes the future log, until so little arrives meanwhile that producers can wait for the rest.
-    async fn converge(
-        &self,
-        partition: &Arc<Partition>,
-        view: &MoveSource,
-        copy: &mut Log,
-        progress: &MoveProgress,
-    ) -> Result<(), MoveError> {
-        loop {
-            let last = partition.status().log_end_offset.plus(-1);
-            let size = partition.size_from(last);
-            self.catch_up(partition, view, copy, progress, Pace::Throttled).await?;
-            copy.flush().await?;
-            if partition.size_from(last).saturating_sub(size) <= FROZEN_BYTES_MAX {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Copies up to the log end offset at the time of the call: under load the copy would never reach a later one.
-    /// Skips the records that retention or DeleteRecords removes before they are copied.
-    async fn catch_up(
-        &self,
-        partition: &Arc<Partition>,
-        view: &MoveSource,
-        copy: &mut Log,
-        progress: &MoveProgress,
-        pace: Pace,
-    ) -> Result<(), MoveError> {
-        let target = partition.status().log_end_offset;
-        while copy.log_end_offset() < target {
-            progress.check(partition)?;
-            while pace == Pace::Throttled && self.context.throttles.moves.is_exceeded(monotonic_now()) {
-                progress.check(partition)?;
-                time::sleep(POLL_INTERVAL).await;
-            }
-            let from = copy.log_end_offset().max(partition.status().log_start_offset);
-            let from = mutated!("deletion-aborts-move", from, copy.log_end_offset().max(view.log_start_offset));
-            let is_overtaken = || mutated!("deletion-aborts-move", partition.status().log_start_offset > from, false);
-            let (start, bytes) = match read_chunk(partition, view, from).await {
-                Err(_) if is_overtaken() => continue,
-                chunk => chunk?,
-            };
-            if copy.log_end_offset() < start {
-                copy.truncate_fully_with_producers(partition.producers_below(start))?.await?;
-            }
-            if bytes.is_empty() {
-                break;
-            }
-            copy.append_as_follower(&bytes)?;
-            copy.release_transactions(partition.status().high_watermark);
-            self.context.throttles.moves.record(bytes.len() as u64, monotonic_now());
-            progress.record(copy);
-        }
-        progress.record(copy);
-        Ok(())
-    }
-
     /// Deletes an unfinished future log.
     async fn discard(&self, number: usize, name: &str) {
         let (disk, name) = (self.directories[number].disk.clone(), name.to_owned());
@@ -433,13 +371,16 @@ impl ReplicaManager {
         }
     }
 
-    /// Restarts the moves that the last shutdown or crash interrupted, for the replicas that this broker still hosts.
+    /// Restarts the moves and repairs that a shutdown or crash interrupted, for the replicas that this broker still hosts.
     pub(super) fn resume_moves(self: &Arc<Self>, image: &Image) {
         let interrupted = std::mem::take(&mut self.moves.lock().interrupted);
         for (topic, partition, to) in interrupted {
             let Some(topic) = image.topic_by_name(&topic) else { continue };
             let Some(replica) = self.get(TopicPartition { topic_id: topic.id, partition }) else { continue };
-            self.start_move(replica, to);
+            match replica.directory() == to {
+                true => drop(replica.unless_stalled(|| replica.request_repair())),
+                false => self.start_move(replica, to),
+            }
         }
     }
 }

@@ -1,8 +1,7 @@
 //! Replica removal: deletes the logs that this broker no longer needs, or quarantines them as `-stray`.
 //!
-//! A replica that leaves the assignment quarantines its whole log if it has records from before an unclean leader
-//! election, because the elected log may have gaps. A corrupt log is quarantined once another replica with all
-//! committed records is the leader, and [`super::repairs`] decides for how long.
+//! A replica that leaves the assignment quarantines its whole log if an unclean leader election may have passed
+//! its records over.
 
 use super::{FetcherCommand, HostedPartition, ReplicaManager};
 use crate::event::ReplicaEvent;
@@ -45,24 +44,12 @@ impl ReplicaManager {
         }
     }
 
-    /// Quarantines a corrupt replica so that it can be re-replicated. Another replica must have all committed records.
-    pub(super) fn quarantine_corrupt(self: &Arc<Self>, corrupt: &Partition) {
-        reachable!("a corrupt replica is re-replicated");
-        tracing::warn!(partition = %corrupt.id(), topic = %corrupt.topic(), "quarantining corrupt log as stray");
-        corrupt.changes().on_added_or_removed();
-        self.stop_copying(corrupt.id());
-        if let Some(stray) = self.quarantine_replica(corrupt) {
-            self.context.repairs.insert(corrupt.pending_repair(stray, corrupt.status().size));
-        }
-    }
-
-    /// Stops serving a replica and quarantines its log. Returns the result of [`Self::quarantine`].
-    fn quarantine_replica(self: &Arc<Self>, partition: &Partition) -> Option<String> {
+    /// Stops serving a replica and quarantines its log.
+    fn quarantine_replica(self: &Arc<Self>, partition: &Partition) {
         partition.abandon();
         self.reserve_name_while_busy(partition);
-        let stray = self.quarantine(partition.directory(), &partition.directory_name());
+        self.quarantine(partition.directory(), &partition.directory_name());
         observe_quarantine(partition.id());
-        stray
     }
 
     fn stop_copying(&self, tp: TopicPartition) {
@@ -82,7 +69,7 @@ impl ReplicaManager {
             let state = image.topic_by_name(topic).and_then(|topic| topic.partition(partition));
             state.is_some_and(|state| state.replicas.contains(&local))
         };
-        checkpoints.unopened.retain(|(topic, partition), _| {
+        checkpoints.unopened.retain(|(topic, partition)| {
             let name = Log::directory_name(topic, *partition);
             // The log of a new topic may be about to take this directory name.
             if is_assigned(topic, *partition) || !self.replicas.lock().creating.insert(name.clone()) {
@@ -104,9 +91,8 @@ impl ReplicaManager {
         });
     }
 
-    /// Renames a log's directory to a `-stray` name, under which the broker never uses it again. Returns that name,
-    /// or `None` if the log directory has failed.
-    pub(super) fn quarantine(&self, number: usize, name: &str) -> Option<String> {
+    /// Renames a log's directory to a `-stray` name, under which the broker never uses it again.
+    pub(super) fn quarantine(&self, number: usize, name: &str) {
         let (disk, stray) = (self.directories[number].disk.clone(), directory::stray_name(name));
         // `NotFound` means that an operator has removed the directory.
         if let Err(error) = disk.rename(name, &stray)
@@ -114,7 +100,7 @@ impl ReplicaManager {
         {
             tracing::error!(directory = name, %error, "failed to quarantine log as stray");
             self.fail_directory(number);
-            return None;
+            return;
         }
         self.directories[number].strays.fetch_add(1, Ordering::Relaxed);
         task::spawn("quarantine-sync", async move {
@@ -122,7 +108,6 @@ impl ReplicaManager {
                 tracing::warn!(%error, "failed to sync log directory: a power loss may restore a quarantined log");
             }
         });
-        Some(stray)
     }
 
     /// Renames the directory of a removed replica, and deletes it after `file.delete.delay.ms` so that in-flight
@@ -165,7 +150,7 @@ impl ReplicaManager {
         }
     }
 
-    fn remove_later(&self, number: usize, renamed: String, delay: Duration) {
+    pub(super) fn remove_later(&self, number: usize, renamed: String, delay: Duration) {
         let disk = self.directories[number].disk.clone();
         task::spawn("log-deletion", async move {
             let synced = disk.sync_directory("").await;

@@ -93,7 +93,7 @@ impl ReplicaManager {
         };
         let assigned: Vec<TopicPartition> = {
             let replicas = self.replicas.lock();
-            replicas.hosted.keys().chain(replicas.without_log.keys()).copied().collect()
+            replicas.hosted.keys().chain(&replicas.without_log).copied().collect()
         };
         let unavailable = assigned.into_iter().filter(|tp| image.partition(*tp).is_some_and(is_unavailable));
         self.reconcile_each(unavailable.collect::<SortedSet<_>>(), Arc::default());

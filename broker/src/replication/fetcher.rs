@@ -21,13 +21,14 @@ use super::truncation;
 use crate::partition::Partition;
 use crate::partition::context::{ReplicaContext, monotonic_now};
 use crate::partition::flushing::PendingFlush;
-use crate::partition::replicating::{LeaderData, ReplicationResult};
+use crate::partition::replicating::{FollowerAppendError, LeaderData, ReplicationResult};
 use crate::partition::state::{EpochEnd, FollowerPosition, Truncation};
 use connection::{ClientError, Connection, ConnectionOptions, PendingResponse};
 use futures_util::future::join_all;
 use partitions::{FetcherId, Visit};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use protocol::internal::CompactionState;
 use protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, StrBytes,
     fetch_request::ReplicaState,
@@ -334,19 +335,24 @@ impl Fetcher {
             Ok(start) => self.list_offset(partition, sent.leader_epoch, -1).await.map(|end| (start, end)),
             Err(error) => Err(error),
         };
-        let skipped = ends.as_ref().map_or(Ok(false), |(start, _)| partition.skip_deleted_gap(sent, *start));
         let reset = match ends {
-            Ok(_) if skipped.as_ref().is_ok_and(|skipped| *skipped) => return None,
             Ok((start, end)) => {
                 tracing::info!(partition = %tp, offset = sent.fetch_offset.0, leader_start = start.0, leader_end = end.0, "fetch offset out of range");
                 let mut stays = false;
-                let copied = partition.truncate(sent, Some(end), |view| {
+                let copied = partition.truncate(sent, |view| {
                     let cut = truncation::on_out_of_range(view.log_end_offset, start, end);
                     stays = cut == Truncation::None;
                     cut
                 });
-                if stays {
-                    partition.check_last_epoch(sent);
+                if stays
+                    && runtime::mutated!(
+                        "corrupt-epoch-is-trusted",
+                        sent.last_fetched_epoch > Some(sent.leader_epoch),
+                        false
+                    )
+                {
+                    partition.discard_last_epoch(sent).map_err(|error| error.error_code())
+                } else if stays {
                     Err(ErrorCode::OffsetOutOfRange)
                 } else {
                     copied.map_err(|error| error.error_code())
@@ -415,13 +421,20 @@ async fn restart_at_batch(
 ) -> Result<ReplicationResult, ErrorCode> {
     reachable!("an empty log restarts at the batch that contains the leader's log start offset");
     let restarted =
-        partition.truncate(sent, None, |_| Truncation::RestartAt(base_offset)).map_err(|error| error.error_code())?;
+        partition.truncate(sent, |_| Truncation::RestartAt(base_offset)).map_err(|error| error.error_code())?;
     if let Some(settled) = restarted.pending_sync {
         // A failed sync takes the replica offline, and the append below then fails.
         let _ = settled.await;
     }
     let sent = FollowerPosition { fetch_offset: base_offset, ..*sent };
-    partition.append_as_follower(&sent, &leader_data(data)).map_err(|error| error.error_code())
+    let append = || partition.append_as_follower(&sent, &leader_data(data)).map_err(|error| error.error_code());
+    match append()? {
+        ReplicationResult { pending_sync: Some(settled), .. } => {
+            let _ = settled.await;
+            append()
+        }
+        appended => Ok(appended),
+    }
 }
 
 fn leader_data(data: &PartitionData) -> LeaderData<'_> {
@@ -429,6 +442,7 @@ fn leader_data(data: &PartitionData) -> LeaderData<'_> {
         records: data.records.as_deref().unwrap_or_default(),
         high_watermark: Offset(data.high_watermark),
         log_start_offset: Offset(data.log_start_offset),
+        compaction: CompactionState::of_leader(data),
     }
 }
 
@@ -444,7 +458,7 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
             leader_epoch: LeaderEpoch(data.diverging_epoch.epoch),
             end_offset: Offset(data.diverging_epoch.end_offset),
         };
-        let copied = partition.truncate(sent, None, |view| {
+        let copied = partition.truncate(sent, |view| {
             let to = truncation::truncate_to(leader, view.epoch_end(leader.leader_epoch), view.log_end_offset);
             truncation::truncation_for(to, Offset(data.log_start_offset))
         });
@@ -455,7 +469,9 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
             return FetchStep::InsideBatch(base_offset);
         }
         partition.append_as_follower(sent, &leader_data).map_err(|error| {
-            tracing::warn!(partition = %partition.id(), %error, "follower failed to append fetched records");
+            if !matches!(error, FollowerAppendError::Rebuilding) {
+                tracing::warn!(partition = %partition.id(), %error, "follower failed to append fetched records");
+            }
             error.error_code()
         })
     };

@@ -55,21 +55,23 @@ pub async fn run(
 }
 
 /// Returns the log info of each replica whose partition has no leader, or that cannot lead because its log has a later
-/// leader epoch than the metadata.
+/// leader epoch than the metadata or is damaged.
 /// Also returns whether the list is complete: it omits the replicas on a stalled disk.
 fn leaderless(partitions: &ReplicaManager) -> (Vec<ReplicaLogInfo>, bool) {
     let image = partitions.context().image.get();
     let local = partitions.context().local;
     let leaderless = |tp: TopicPartition| image.partition(tp).filter(|state| state.leader.is_none());
     let describe = |replica: &Partition| {
-        let is_behind_log =
-            |state: &&PartitionImage| state.leader == Some(local) && replica.latest_epoch() > Some(state.leader_epoch);
-        let state = leaderless(replica.id()).or_else(|| image.partition(replica.id()).filter(is_behind_log))?;
+        let cannot_lead = |state: &&PartitionImage| {
+            state.leader == Some(local)
+                && (replica.latest_epoch() > Some(state.leader_epoch) || replica.resigns_in(state.leader_epoch))
+        };
+        let state = leaderless(replica.id()).or_else(|| image.partition(replica.id()).filter(cannot_lead))?;
         Some(match replica.is_offline() {
             true => empty_info(replica.id(), state),
             false => ReplicaLogInfo {
                 log: Some(replica.extent()),
-                is_corrupt: replica.is_corrupt(),
+                is_corrupt: replica.is_damaged(),
                 is_placeholder: replica.is_placeholder(),
                 ..empty_info(replica.id(), state)
             },
@@ -77,9 +79,9 @@ fn leaderless(partitions: &ReplicaManager) -> (Vec<ReplicaLogInfo>, bool) {
     };
     let hosted: Vec<_> = partitions.all().iter().map(|replica| replica.unless_stalled(|| describe(replica))).collect();
     let is_complete = hosted.iter().all(Option::is_some);
-    let without_log = partitions.without_log().into_iter().filter_map(|(tp, is_corrupt)| {
+    let without_log = partitions.without_log().into_iter().filter_map(|tp| {
         let state = leaderless(tp).filter(|state| state.replicas.contains(&local))?;
-        Some(ReplicaLogInfo { is_corrupt, ..empty_info(tp, state) })
+        Some(empty_info(tp, state))
     });
     (hosted.into_iter().flatten().flatten().chain(without_log).collect(), is_complete)
 }

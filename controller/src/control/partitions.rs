@@ -5,6 +5,7 @@
 //! is known to have all committed records, the most complete one is elected, not the last leader ([`recovery`]).
 //! `broker/src/replication.rs` lists the steps of a leader failover.
 
+mod damaged;
 mod elections;
 mod epochs;
 mod last_known_leader;

@@ -17,11 +17,9 @@ const RESTART_GRACE_MS: u64 = 60_000;
 pub(super) enum ReplicaReport {
     /// The replica has no usable log.
     NoLog,
-    /// The replica has a log that must be repaired before it can be used.
-    NeedsRepair,
     /// The replica has a readable log.
     Log {
-        /// The log's end offset, leader epochs and number of missing offsets.
+        /// The log's end offset and leader epochs.
         extent: LogExtent,
         /// Whether the log contains corrupt records.
         is_corrupt: bool,
@@ -63,8 +61,7 @@ impl RecoveryTracker {
                 let empty = || PartitionReports { leader_epoch, since: now, replicas: SortedMap::new() };
                 let reports = self.reports.entry(info.partition).or_insert_with(empty);
                 let report = match (info.log.clone(), info.is_corrupt) {
-                    (None, true) => ReplicaReport::NeedsRepair,
-                    (None, false) => ReplicaReport::NoLog,
+                    (None, _) => ReplicaReport::NoLog,
                     (Some(extent), is_corrupt) => {
                         ReplicaReport::Log { extent, is_corrupt, is_placeholder: info.is_placeholder }
                     }

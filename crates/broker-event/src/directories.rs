@@ -1,7 +1,7 @@
-//! The events of a replica's place in the log directories: moves, duplicate logs and quarantined data.
+//! The events of a replica's place in the log directories: moves, duplicate logs and repairs.
 
 use super::ReplicaEvent;
-use protocol::ids::TopicPartition;
+use protocol::ids::{Offset, TopicPartition};
 
 /// What a broker did with the directory of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,8 +25,11 @@ pub enum DirectoryAction {
         /// The path of the log directory with the quarantined log.
         log_directory: String,
     },
-    /// It deleted quarantined data that other replicas have.
-    QuarantineDeleted,
+    /// A copy of verified batches replaced a damaged or outdated log. A power loss may undo that until `Unfrozen`.
+    Rebuilt {
+        /// The end of the copy, which is lower if compaction has removed the last batches.
+        log_end_offset: Offset,
+    },
 }
 
 impl DirectoryAction {
@@ -41,7 +44,7 @@ impl DirectoryAction {
             Self::Moved => "log-moved",
             Self::Unfrozen => "log-unfrozen",
             Self::DuplicateQuarantined { .. } => "duplicate-quarantined",
-            Self::QuarantineDeleted => "quarantine-deleted",
+            Self::Rebuilt { .. } => "log-rebuilt",
         }
     }
 

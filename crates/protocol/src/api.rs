@@ -243,6 +243,7 @@ api_table! {
     REPLICA_LOG_INFO = 20003 ReplicaLogInfoRequest 0..=0 CONTROLLER, operation replica_log_info;
     PRODUCER_SNAPSHOT = 20004 ProducerSnapshotRequest 0..=0 INTER_BROKER, broker producer_snapshot;
     BROKER_AUTHENTICATE = 20005 BrokerAuthenticateRequest 0..=0 INTER_BROKER, broker broker_authenticate;
+    REPLICA_READ = 20006 ReplicaReadRequest 0..=0 INTER_BROKER, broker replica_read;
 }
 
 /// Returns the API with this key, or `None` if no listener serves it.

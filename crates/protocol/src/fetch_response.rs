@@ -6,6 +6,7 @@
 use crate::error_code::ErrorCode;
 use crate::frame::LENGTH_BYTES;
 use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
+use crate::internal::CompactionState;
 use crate::record_batch::varint;
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -69,6 +70,8 @@ pub struct FetchedPartition<S> {
     pub aborted_transactions: Option<Vec<(ProducerId, Offset)>>,
     /// The replica that the consumer should fetch from instead, or [`BrokerId::NONE`] (KIP-392, version 11 and later).
     pub preferred_read_replica: BrokerId,
+    /// For a follower, what compaction has removed from the leader's log (specific to gregor, version 12 and later).
+    pub compaction: Option<CompactionState>,
     /// The record data, in order. Empty slices are allowed.
     pub records: Vec<S>,
 }
@@ -108,6 +111,7 @@ impl<S> FetchedPartition<S> {
             current_leader: None,
             aborted_transactions: None,
             preferred_read_replica: BrokerId::NONE,
+            compaction: None,
             records: Vec::new(),
         }
     }
@@ -237,7 +241,7 @@ impl<S> Writer<S> {
             }
         }
         if self.flexible {
-            self.partition_tags(partition.diverging_epoch, partition.current_leader);
+            self.partition_tags(partition.diverging_epoch, partition.current_leader, partition.compaction);
         }
     }
 
@@ -256,8 +260,14 @@ impl<S> Writer<S> {
         }
     }
 
-    fn partition_tags(&mut self, diverging: Option<EpochEndOffset>, leader: Option<(BrokerId, LeaderEpoch)>) {
-        varint::put_unsigned(&mut self.out, u32::from(diverging.is_some()) + u32::from(leader.is_some()));
+    fn partition_tags(
+        &mut self,
+        diverging: Option<EpochEndOffset>,
+        leader: Option<(BrokerId, LeaderEpoch)>,
+        compaction: Option<CompactionState>,
+    ) {
+        let count = u32::from(diverging.is_some()) + u32::from(leader.is_some()) + u32::from(compaction.is_some());
+        varint::put_unsigned(&mut self.out, count);
         if let Some(diverging) = diverging {
             self.tagged(0, |writer| {
                 writer.out.put_i32(diverging.leader_epoch.0);
@@ -271,6 +281,9 @@ impl<S> Writer<S> {
                 writer.out.put_i32(leader_epoch.0);
                 writer.end_of_struct();
             });
+        }
+        if let Some(compaction) = compaction {
+            self.tagged(CompactionState::TAG.unsigned_abs(), |writer| writer.out.put_slice(&compaction.encode()));
         }
     }
 

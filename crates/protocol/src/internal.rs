@@ -11,15 +11,18 @@ use serde::{Deserialize, Serialize};
 mod body;
 mod broker_authenticate;
 mod clean_shutdown;
+mod compaction_state;
 mod envelope;
 mod leader_term;
 mod log_extent;
 mod registration;
+mod repair;
 mod transactions;
 
 pub use body::EncodedBytes;
 pub use broker_authenticate::{BrokerAuthenticateRequest, BrokerAuthenticateResponse, is_node_client_id};
 pub use clean_shutdown::CleanShutdownProof;
+pub use compaction_state::{CompactionState, Expiry};
 pub use envelope::{
     denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, require_acls, requires_acls,
     with_envelope_offset, with_envelope_throttle_time,
@@ -27,6 +30,10 @@ pub use envelope::{
 pub use leader_term::{leader_term, with_leader_term};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
+pub use repair::{
+    DamageReport, LogDescription, RepairStatus, ReplicaReadRequest, ReplicaReadResponse, accepts_data_loss,
+    with_accepted_data_loss,
+};
 pub use transactions::{
     marker_decision, marker_leader_epoch, verified_topic_id, with_decision, with_leader_epochs, with_verified_topic_id,
 };
@@ -163,7 +170,7 @@ pub struct ReplicaLogInfo {
     pub current_leader_epoch: LeaderEpoch,
     /// The extent of the replica's log, or `None` if the replica has no readable log.
     pub log: Option<LogExtent>,
-    /// Whether corruption was detected in the log. If `log` is `None`: whether a log exists that can be repaired.
+    /// Whether the log is damaged. A leader reports that in order to hand over its leadership.
     pub is_corrupt: bool,
     /// Whether the log is an empty placeholder for one in a missing log directory, which may return.
     pub is_placeholder: bool,

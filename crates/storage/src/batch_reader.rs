@@ -2,9 +2,9 @@
 //!
 //! The reader trusts only the file size.
 
-use protocol::record_batch::{BatchHeader, HEADER_BYTES, IncrementalCrc};
+use protocol::record_batch::{BatchError, BatchHeader, HEADER_BYTES, IncrementalCrc};
 use runtime::disk::File;
-use std::io;
+use std::{io, ops::Range};
 
 /// A larger batch has its CRC checked before it is loaded into memory, because its length field may be corrupt.
 const UNCHECKED_BYTES_MAX: usize = 4 << 20;
@@ -48,23 +48,37 @@ impl BatchReader {
         if header.size() > UNCHECKED_BYTES_MAX
             && let Err(reason) = self.check_crc(position, &header)?
         {
-            return Ok(Err(reason));
+            return Ok(Err(reason.to_string()));
         }
         self.fill(position, header.size())?;
         let from = (position - self.at) as usize;
         Ok(Ok((header, &self.bytes[from..from + header.size()])))
     }
 
-    fn check_crc(&self, position: u64, header: &BatchHeader) -> io::Result<Result<(), String>> {
+    /// Returns a range of the file, which must be within its size.
+    pub fn bytes(&mut self, positions: Range<u64>) -> io::Result<&[u8]> {
+        self.fill(positions.start, (positions.end - positions.start) as usize)?;
+        Ok(&self.bytes[(positions.start - self.at) as usize..(positions.end - self.at) as usize])
+    }
+
+    /// Returns whether a header can be parsed at `position`, without moving the buffer there.
+    pub fn has_header_at(&self, position: u64) -> io::Result<bool> {
+        let mut bytes = [0; HEADER_BYTES];
+        let read = self.file.read_at(&mut bytes, position)?;
+        Ok(BatchHeader::parse(&bytes[..read]).is_ok())
+    }
+
+    /// Checks the CRC of the batch at `position` without loading all of it into memory.
+    pub fn check_crc(&self, position: u64, header: &BatchHeader) -> io::Result<Result<(), BatchError>> {
         let (mut at, end) = (position, position + header.size() as u64);
-        let (mut crc, mut chunk) = (IncrementalCrc::default(), vec![0; UNCHECKED_BYTES_MAX / 4]);
+        let (mut crc, mut chunk) = (IncrementalCrc::default(), vec![0; header.size().min(UNCHECKED_BYTES_MAX / 4)]);
         while at < end {
             let length = (end - at).min(chunk.len() as u64) as usize;
             self.file.read_exact_at(&mut chunk[..length], at)?;
             crc.update(&chunk[..length]);
             at += length as u64;
         }
-        Ok(crc.check(header).map_err(|error| error.to_string()))
+        Ok(crc.check(header))
     }
 
     /// Buffers at least `length` bytes from `position`. The caller has checked that the file is long enough.

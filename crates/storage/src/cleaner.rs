@@ -44,7 +44,8 @@ use crate::{
     event::CleanedBatch,
     gap_index::{GapEntries, GapIndex},
     leader_epochs::LeaderEpochs,
-    log::{Gap, read_valid},
+    log::read_valid,
+    markers::Marker,
     producer_state::{AbortedTransaction, ProducerState},
     recovery,
     segment::{Segment, corrupt, stem, suffixes},
@@ -55,6 +56,7 @@ use offset_map::OffsetMap;
 use policy::{CleanableRange, CleanerSegmentInfo};
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
+    internal::CompactionState,
     record_batch::{BatchHeader, DecompressedBatch, EndTransactionMarker, check_crc},
 };
 use runtime::disk::{Disk, File};
@@ -128,7 +130,6 @@ pub struct LogCompaction {
     pub(crate) cleanable: CleanableRange,
     pub(crate) high_watermark: Offset,
     pub(crate) epochs: LeaderEpochs,
-    pub(crate) gaps: Vec<Gap>,
     pub(crate) filter: RecordFilter,
     /// All segments, including the active one at its size when the compaction began.
     pub(crate) sources: Vec<SourceSegment>,
@@ -176,6 +177,7 @@ pub struct CleanedSegment {
     /// The offset up to which records were filtered. Later records are unchanged.
     pub(crate) cleaned_to: Offset,
     pub(crate) batches: Vec<CleanedBatch>,
+    pub(crate) removed: CompactionState,
 }
 
 impl std::fmt::Debug for LogIdentity {
@@ -281,7 +283,7 @@ impl LogCompaction {
                 }
                 self.log.check()?;
                 let marker = if header.is_control() { EndTransactionMarker::from_batch(bytes) } else { None };
-                aborted.on_batch(&header, marker, &self.gaps);
+                aborted.on_batch(&header, marker);
                 if !is_cleanable(header.next_offset()) && !aborted.first_undecided_offset().is_some_and(is_cleanable) {
                     return Ok(aborted);
                 }
@@ -390,6 +392,7 @@ impl LogCompaction {
         let mut output =
             SegmentWriter { segment, pending: Vec::new(), config: &self.config, limit: self.cleaner.io_buffer_bytes };
         let (mut observed, mut changed) = (Vec::new(), group.len() > 1);
+        let mut state = CompactionState::default();
         // The last batch is retained, empty if necessary. After a crash its end offset shows which segments this one
         // replaces, and that no records are missing before the next segment. A gap there means that the records never
         // became durable.
@@ -409,7 +412,10 @@ impl LogCompaction {
                     }
                 });
                 let result = result.unwrap_or(FilterResult::Retain);
-                changed |= result != FilterResult::Retain;
+                if result != FilterResult::Retain {
+                    changed = true;
+                    self.filter.record_removal(&header, &plan.map, &mut state);
+                }
                 let kept = match &result {
                     FilterResult::Retain => bytes,
                     FilterResult::Rewrite(kept) => &kept[..],
@@ -445,11 +451,11 @@ impl LogCompaction {
             log: self.log.clone(),
             cleaned_to: last.end_offset.min(self.filter.first_uncleanable),
             batches: observed,
+            removed: state,
         }))
     }
 
-    /// Returns whether the batch is the first of a leader epoch other than 0. The checkpoint alone cannot decide that:
-    /// it has no checksum, and no batch contradicts a start offset that has moved into a gap.
+    /// Returns whether the batch is the first of a leader epoch other than 0.
     fn starts_epoch(&self, header: &BatchHeader, previous: Option<LeaderEpoch>) -> bool {
         let is_new = header.leader_epoch.0 > 0 && previous != Some(header.leader_epoch);
         is_new || self.epochs.starts_epoch(header.base_offset)
@@ -484,7 +490,7 @@ impl CleanedSegment {
                 .task(SyncPlan { epochs: true, tolerates_full_disk: true, ..SyncPlan::default() })
                 .await?;
         }
-        let marked = recovery::mark_gaps(&self.disk, &self.directory)?;
+        let marked = Marker::Compacted.create(&self.disk, &self.directory)?;
         for file in [&self.segment.file, &marked].into_iter().chain(&self.indexes) {
             file.sync().await.map_err(io)?;
         }

@@ -8,13 +8,12 @@
 mod kafka;
 
 use crate::error::LogError;
+use crate::markers::Marker;
 use crate::recovery::{read_if_present, remove_if_present};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, PartitionIndex, TopicId, WallMillis};
 use runtime::disk::{DirectoryLock, Disk};
 use std::io;
 use uuid::Uuid;
-
-pub use crate::recovery::{is_unrecovered, mark_corrupt, mark_unrecovered};
 
 /// A file that only reserves disk space: see [`release_reserve`].
 const RESERVE: &str = "reserved-space";
@@ -290,9 +289,6 @@ fn quarantined_at(name: &str) -> Option<WallMillis> {
 pub fn remove_old_strays(disk: &Disk, before: WallMillis) -> Result<usize, LogError> {
     let mut left = 0;
     for (name, _) in list(disk)?.into_iter().filter(|(_, kind)| *kind == SubdirectoryKind::Stray) {
-        if crate::stray::is_unfinished(disk, &name) {
-            continue;
-        }
         if quarantined_at(&name).is_some_and(|at| at < before) {
             tracing::info!(directory = name, "deleting expired stray log");
             remove(disk, &name)?;
@@ -336,16 +332,41 @@ pub fn is_without_log(disk: &Disk, directory: &str) -> bool {
     crate::recovery::exists(disk, directory).is_ok_and(|exists| !exists)
 }
 
-/// Deletes a stray directory if it is a copy that a crash interrupted, and returns whether it was.
+/// Makes the next start recover and verify the whole log in `directory`, even after a clean shutdown.
 ///
 /// # Errors
 /// On an I/O error.
-pub fn remove_unfinished(disk: &Disk, directory: &str) -> Result<bool, LogError> {
-    let is_unfinished = crate::stray::is_unfinished(disk, directory);
-    if is_unfinished {
-        remove(disk, directory)?;
+pub fn mark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    Marker::Unrecovered.create(disk, directory).map(drop)
+}
+
+/// Whether a clean shutdown does not apply to the log in `directory`.
+pub fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
+    disk.exists(&Marker::Unrecovered.path(directory))
+}
+
+/// Returns the name of a complete copy that is about to replace the log in `directory`: `<topic>+<partition>`. The
+/// longest topic names leave no room for a suffix.
+pub(crate) fn replacement_name(directory: &str) -> String {
+    let (topic, partition) = directory.rsplit_once('-').unwrap_or((directory, "0"));
+    format!("{topic}+{partition}")
+}
+
+/// Ends each [`crate::Log::replace_with`] that a crash interrupted. The copy becomes the log if that is already gone,
+/// and else a future replica again. Call it before [`list`].
+///
+/// # Errors
+/// On an I/O error.
+pub async fn finish_replacements(disk: &Disk) -> Result<(), LogError> {
+    for (name, _) in list(disk)? {
+        let log = name.replace('+', "-");
+        if parse_name(&log).is_some() && replacement_name(&log) == name && has_log(disk, &name) {
+            let to = if disk.exists(&log) { future_name(&log, runtime::rand::uuid()) } else { log };
+            disk.rename(&name, &to).map_err(|error| LogError::io("rename", &name, error))?;
+        }
     }
-    Ok(is_unfinished)
+    // The crashed process may have renamed a copy without a sync, and appends to it must not be undone.
+    disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))
 }
 
 /// Deletes a directory recursively, for example after `file.delete.delay.ms`.

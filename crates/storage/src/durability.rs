@@ -43,7 +43,7 @@ enum Work {
 
 impl SyncTask {
     /// Returns a task that is already complete.
-    pub(crate) fn done() -> Self {
+    pub fn done() -> Self {
         Self { shared: None, work: Work::Done }
     }
 

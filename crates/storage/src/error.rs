@@ -60,11 +60,11 @@ pub enum LogError {
         /// A description of the defect.
         reason: String,
     },
-    /// The log is corrupt and the disk is too full to repair it. It can be opened once there is space.
-    #[error("{path} is corrupt, and there is no space to repair it")]
-    NoSpaceToRepair {
-        /// The corrupt file.
-        path: String,
+    /// The producer state and the transaction indexes of a damaged log are incomplete until it is rebuilt.
+    #[error("the log in {directory} is damaged, and is read-only until it is repaired")]
+    ReadOnly {
+        /// The partition's directory.
+        directory: String,
     },
     /// The log directory belongs to a node of Apache Kafka.
     #[error(
@@ -109,15 +109,14 @@ impl LogError {
             Self::Io { source, .. } => {
                 matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
             }
-            Self::NoSpaceToRepair { .. } => true,
             _ => false,
         }
     }
 
-    /// Whether stored data is corrupt although the disk works. This log is unusable, but the others in its log
+    /// Whether stored data is corrupt although the disk works. This log needs repair, but the others in its log
     /// directory are not affected. A corrupt transaction index does not count, because it can be rebuilt.
     pub fn is_corruption(&self) -> bool {
-        matches!(self, Self::Corrupt { .. } | Self::Malformed { .. })
+        matches!(self, Self::Corrupt { .. } | Self::Malformed { .. } | Self::ReadOnly { .. })
     }
 
     /// Returns the error code for clients and followers, which is always `KAFKA_STORAGE_ERROR`.

@@ -75,13 +75,13 @@ pub enum LogEvent {
         /// The number of torn or corrupt bytes that recovery truncated.
         truncated_bytes: u64,
     },
-    /// The log that is being opened has lost a range of records.
-    Missing {
-        /// The partition that lost the records.
+    /// The log that is being opened has a range of records that it cannot read.
+    Damaged {
+        /// The partition whose log is damaged.
         partition: TopicPartition,
-        /// The first offset of the gap.
+        /// The first damaged offset.
         from: Offset,
-        /// The offset after the gap.
+        /// The offset after the damaged ones.
         to: Offset,
     },
     /// Recovery validated one batch. It scans the tail of the log in order before it opens the log.
@@ -236,7 +236,7 @@ impl Event for LogEvent {
     fn kind(&self) -> &'static str {
         match self {
             Self::Opened { .. } => "log-opened",
-            Self::Missing { .. } => "records-missing",
+            Self::Damaged { .. } => "records-damaged",
             Self::Recovered { .. } => "batch-recovered",
             Self::Appended { .. } => "log-appended",
             Self::Truncated { .. } => "log-truncated",
@@ -300,7 +300,7 @@ impl Event for LogEvent {
                     batch.removed.iter().for_each(|offset| into.i64(offset.0));
                 }
             }
-            Self::Missing { partition: tp, from, to } => {
+            Self::Damaged { partition: tp, from, to } => {
                 partition(into, tp);
                 into.i64(from.0);
                 into.i64(to.0);

@@ -2,8 +2,12 @@
 //!
 //! The rules are those of Kafka's `LeaderEpochFileCache`: both epochs and start offsets increase strictly. The file is
 //! `leader-epoch-checkpoint`, with a version, a count, and a line `<epoch> <start offset>` for each entry.
+//!
+//! gregor puts a checksum into an additional first entry, with the highest possible epoch. Kafka drops that entry,
+//! because the next one conflicts with it.
 
 use protocol::ids::{LeaderEpoch, Offset};
+use protocol::record_batch::crc32c;
 use std::fmt::Write;
 
 /// A leader epoch and its start offset.
@@ -120,11 +124,14 @@ impl LeaderEpochs {
 
     /// Returns the contents of `leader-epoch-checkpoint`.
     pub fn encode(&self) -> String {
-        let mut text = format!("0\n{}\n", self.entries.len());
+        if self.entries.is_empty() {
+            return "0\n0\n".to_owned();
+        }
+        let mut text = String::new();
         for EpochEntry { leader_epoch, start_offset } in &self.entries {
             writeln!(text, "{leader_epoch} {start_offset}").expect("writing to a string cannot fail");
         }
-        text
+        format!("0\n{}\n{} {}\n{text}", self.entries.len() + 1, i32::MAX, crc32c(text.as_bytes()))
     }
 
     /// Parses the contents of `leader-epoch-checkpoint`. Entries that conflict with later ones are dropped, as in

@@ -15,6 +15,7 @@
 //! - The four offset [`checkpoint`] files. A file that fails the check counts as missing. Kafka's files are trusted.
 //! - `partition.metadata`. The log then fails to open, and its replica leaves the ISR. Kafka's file has no checksum and
 //!   is trusted.
+//! - `leader-epoch-checkpoint`. Without it, the whole log is verified and the file is rebuilt.
 //! - `.txnindex`, in `.txnchecksum`. The index is then rebuilt.
 //! - `.gapindex`, in each entry. The entry is then ignored.
 //!
@@ -30,25 +31,22 @@
 //! | Offsets and epochs from the leader | The previous batch, the leader's high watermark | The follower rejects them |
 //! | Log end offset at a clean start | The offset of the last producer snapshot | The last segment is validated |
 //! | End offset of a `.swap` segment | The base offset of the next segment | It replaces no other segment |
-//! | `leader-epoch-checkpoint` | The batches at both ends of each epoch | It is rebuilt from the batches |
 //! | `.index` | The batch at the entry's position | The segment is scanned |
 //! | Last entry of `.timeindex` | Its batch, and the end of the segment | The larger timestamp counts |
-//! | Name and length of a segment | Its batches, the next segment, the recovery point | Records count as missing |
+//! | Name and length of a segment | Its batches, the next segment, the recovery point | The range is damaged |
 //! | `meta.properties` | The configuration and the metadata | No start, or the disk counts as new |
 //! | `.kafka_cleanshutdown` | The broker epoch in the metadata | The broker leaves the ISR |
 //!
-//! Marker files are empty or cause only further checks. The other entries of `.timeindex` affect only lookups by
+//! Marker files are empty. The other entries of `.timeindex` affect only lookups by
 //! timestamp.
 //!
 //! **Limitations.** These go undetected:
 //!
 //! - A base offset that moves within a gap whose `.gapindex` entries were never written: in a segment from Kafka, or in
 //!   the active segment of a follower that crashed while it replicated compacted records.
-//! - A batch's leader epoch that changes but stays in order, if recovery scans the batch. The epoch then starts one
+//! - A batch's leader epoch that changes but stays in order, above the recovery point. The epoch then starts one
 //!   batch earlier or later on this replica. A last batch whose epoch has risen is an exception, unless the replica
 //!   leads or restarts before it has followed a leader.
-//! - A start offset in `leader-epoch-checkpoint` that moves within a gap that compaction left. While this replica
-//!   leads, a follower that ends in the previous epoch then truncates too much or too little, but only within the gap.
 //! - A `.timeindex` that is cut off between two entries, if the segment ends with timestamps no larger than the last
 //!   remaining entry's. Retention may then delete the segment early.
 //! - A wrong end offset of a `.swap` segment that Kafka wrote, if Kafka had begun to delete the old segments.
@@ -58,9 +56,11 @@ mod batch_reader;
 mod durability;
 mod gap_index;
 mod index;
+mod markers;
 mod offset_index;
 mod recovery;
 mod retention;
+mod scanner;
 mod segment;
 mod stray;
 mod time_index;
@@ -82,6 +82,6 @@ pub use config::LogConfig;
 pub use durability::SyncTask;
 pub use error::{AppendError, LogError, ReadError};
 pub use leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs};
-pub use log::{CopyOrigin, DeletedFiles, Gap, Log, LogAppendInfo, LogSlice, RecoveryMode};
+pub use log::{DeletedFiles, Log, LogAppendInfo, LogSlice, RecoveryMode};
 pub use producer_state::{AbortedTransaction, ProducerState};
 pub use stray::StrayCopy;

@@ -12,11 +12,10 @@
 
 mod appending;
 mod compaction;
+mod damage;
 mod deletion;
 mod flushing;
-mod gaps;
 mod invariants;
-mod origin;
 mod reading;
 mod timestamps;
 mod transactions;
@@ -28,12 +27,14 @@ use crate::{
     error::LogError,
     event::LogEvent,
     leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs},
+    markers::Marker,
     producer_state::ProducerState,
     recovery,
     segment::{Segment, stem},
 };
 use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
+use protocol::internal::CompactionState;
 use protocol::record_batch::BatchHeader;
 use runtime::disk::{Disk, File, OpenMode};
 use std::sync::{
@@ -41,9 +42,9 @@ use std::sync::{
     atomic::{AtomicI64, AtomicU64, Ordering},
 };
 
+pub(crate) use damage::is_hole;
+pub use damage::{ScrubResult, SegmentScrub, hole_batch};
 pub use deletion::DeletedFiles;
-pub use gaps::Gap;
-pub use origin::CopyOrigin;
 pub use reading::{InvalidSlice, LogSlice};
 pub(crate) use reading::{read, read_valid};
 pub use timestamps::{TimestampAndOffset, TimestampLookup};
@@ -95,15 +96,10 @@ pub struct Log {
     pub(crate) durability: Arc<Durability>,
     /// Whether offset gaps between batches are allowed. A marker file in the directory records this.
     pub(crate) gaps: bool,
-    /// The ranges of lost records, as recorded by marker files in the directory.
-    pub(crate) missing: Vec<Gap>,
+    pub(crate) compaction: CompactionState,
+    pub(crate) is_read_only: bool,
     /// The last batch, while [`Self::unconfirmed_batch`] applies to it.
     pub(crate) unconfirmed_batch: Option<BatchHeader>,
-    /// Whether the directory has the marker file for a partial copy of a compacted log.
-    pub(crate) is_repairing: bool,
-    /// The origin of that copy, if it started empty.
-    pub(crate) origin: Option<CopyOrigin>,
-    pub(crate) was_compactable: bool,
     /// Whether the directory has the marker file for a log that stands in for a missing one.
     pub(crate) is_placeholder: bool,
     /// Whether the directory has the marker file for a truncation since the recovery point was checkpointed.
@@ -152,7 +148,7 @@ impl Log {
     /// torn tail, and rebuilds the indexes, leader epochs and producer state. Recovery is idempotent.
     ///
     /// # Errors
-    /// `Malformed` without a valid `partition.metadata`; `Corrupt` if recovery cannot repair the log; or an I/O error.
+    /// `Malformed` without a valid `partition.metadata`; `Corrupt` for an unsupported message format; or an I/O error.
     pub async fn open(
         disk: &Disk,
         directory: &str,
@@ -292,6 +288,7 @@ impl Log {
 
     fn check_writable(&self) -> Result<(), LogError> {
         self.check_online()?;
+        self.check_not_read_only()?;
         self.durability.check_no_sync_pending()
     }
 
@@ -330,17 +327,15 @@ impl Log {
         if !self.may_roll() {
             return Err(LogError::SyncPending { directory: self.directory.clone() });
         }
-        let rolled = self.accept_gap_to(base_offset).and_then(|()| {
-            let closed = self.active_mut();
-            closed.gap_index.index_last();
-            closed.end_offset = base_offset;
-            self.open_next_segment(now)
-        });
+        let closed = self.active_mut();
+        closed.gap_index.index_last();
+        closed.end_offset = base_offset;
+        let rolled = self.open_next_segment(now);
         self.offline_on_error(rolled)
     }
 
     fn may_roll(&self) -> bool {
-        !self.is_checkpoint_ahead() && !self.has_unsynced_truncation()
+        !self.is_read_only && !self.is_checkpoint_ahead() && !self.has_unsynced_truncation()
     }
 
     /// Whether the checkpointed recovery point may cover data that is not durable.
@@ -399,20 +394,51 @@ impl Log {
         self.unconfirmed_batch = None;
     }
 
-    /// Records that this replica leads in `leader_epoch` from offset `start`. The task checkpoints the epoch, and the
-    /// partition must not serve requests until it completes.
+    /// Records that this replica leads in `leader_epoch` from its log end offset on. The next flush checkpoints the epoch.
+    /// Until then recovery finds it in the batches, and an epoch without batches need not survive (KAFKA-15046).
     ///
-    /// # Panics
-    /// If `start` is not the log end offset.
-    pub fn assign_epoch(&mut self, leader_epoch: LeaderEpoch, start: Offset) -> SyncTask {
-        assert_eq!(start, self.log_end_offset(), "an epoch starts at the log end offset");
+    /// # Errors
+    /// On an I/O error, which takes the log offline.
+    pub fn assign_epoch(&mut self, leader_epoch: LeaderEpoch) -> Result<(), LogError> {
+        let start = self.log_end_offset();
         self.unconfirmed_batch = None;
         if self.epochs.assign(leader_epoch, start) {
-            self.durability.set_epochs(&self.epochs);
+            self.store_epochs();
             self.emit_epochs();
         }
         self.assert_invariants();
-        self.durability.task(SyncPlan { epochs: true, ..SyncPlan::default() })
+        self.store_compaction_state(self.compaction.ending_at(start))
+    }
+
+    /// Makes the next flush checkpoint the leader epochs.
+    pub(crate) fn store_epochs(&self) {
+        if !self.is_read_only {
+            self.durability.set_epochs(&self.epochs);
+        }
+    }
+
+    /// Whether the log is empty and stands in for one in a missing log directory, as recorded by
+    /// [`Self::set_placeholder`].
+    pub fn is_placeholder(&self) -> bool {
+        self.is_placeholder && self.log_end_offset() == Offset::ZERO
+    }
+
+    /// Records whether the log stands in for a missing one in a marker file, which the next flush makes durable.
+    ///
+    /// # Errors
+    /// On an I/O error, which takes the log offline.
+    pub fn set_placeholder(&mut self, is_placeholder: bool) -> Result<(), LogError> {
+        if self.is_placeholder == is_placeholder {
+            return Ok(());
+        }
+        self.check_online()?;
+        self.offline_on_error(match is_placeholder {
+            true => Marker::Placeholder.create(&self.disk, &self.directory).map(drop),
+            false => Marker::Placeholder.remove(&self.disk, &self.directory),
+        })?;
+        self.durability.dir_changed();
+        self.is_placeholder = is_placeholder;
+        Ok(())
     }
 
     /// Closes the log for a clean shutdown: writes the indexes and a producer snapshot, and flushes all files. Once the
@@ -423,6 +449,9 @@ impl Log {
     pub fn close(&mut self) -> Result<SyncTask, LogError> {
         // Aborts a running compaction, whose thread would delay the exit of the process.
         self.truncations.fetch_add(1, Ordering::AcqRel);
+        if self.is_read_only {
+            return self.check_online().map(|()| self.flush());
+        }
         self.check_writable()?;
         let disk = self.disk.clone();
         let written = self.active_mut().write_indexes(&disk);

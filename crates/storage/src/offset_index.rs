@@ -69,6 +69,18 @@ impl OffsetIndex {
         Ok(plausible.then_some(Self { base_offset, entries: Index::Memory(entries) }))
     }
 
+    /// Returns the positions in the index file at `path`. A file that cannot be read has none.
+    pub fn read_positions(disk: &Disk, path: &str) -> Vec<u64> {
+        let entries = Index::load(disk, path, is_ordered).ok().flatten();
+        entries.iter().flatten().map(|entry| u64::from(entry.position)).collect()
+    }
+
+    /// Returns the positions of all entries, or `None` if they are in a file.
+    pub fn positions(&self) -> Option<Vec<u64>> {
+        let Index::Memory(entries) = &self.entries else { return None };
+        Some(entries.iter().map(|entry| u64::from(entry.position)).collect())
+    }
+
     /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()

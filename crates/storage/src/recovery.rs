@@ -1,10 +1,9 @@
 //! Log creation and log recovery: opens a log after a clean or an unclean shutdown.
 //!
 //! After a crash, recovery scans the log from the segment that contains the recovery point. A batch is valid if it is
-//! complete, its CRC matches, it starts where the previous batch ended, and its leader epoch is not lower. The first
-//! invalid batch is a torn write, and is truncated, if no valid batch follows and it was not known to be durable.
-//! Otherwise the log is corrupt: see [`corruption`]. Indexes, leader epochs and producer state are rebuilt from the
-//! remaining batches. Recovery can be interrupted and repeated at any point.
+//! complete, its CRC matches, it starts where the previous batch ended, and its leader epoch is not lower. [`scan`] decides
+//! whether an invalid batch is a torn write, which is cut off and kept as a stray, or damage, which stays in the log.
+//! Indexes, leader epochs and producer state are rebuilt. Recovery can be interrupted and repeated at any point.
 //!
 //! Data that may not be on the device is written again, because an fsync of the previous process may have failed.
 //! Recovery emits the batches that it finds as events, because a crash can undo a truncation that was not synced.
@@ -13,22 +12,14 @@
 //! [`scan`] validates the batches, and [`epochs`], [`producers`] and [`transactions`] rebuild the derived state.
 //! [`cross_checks`] compares what has no checksum with a second source.
 
-mod corruption;
 mod cross_checks;
-mod epoch_checkpoint;
 mod epochs;
 mod leftovers;
 mod partition_metadata;
 mod producers;
 mod scan;
-mod survey;
 mod transactions;
-mod validation;
 
-pub(crate) use leftovers::{
-    COMPACTABLE_MARKER, PLACEHOLDER_MARKER, REPAIRING_MARKER, mark_gaps, mark_truncated, set_marker, unmark_truncated,
-};
-pub use leftovers::{is_unrecovered, mark_corrupt, mark_unrecovered};
 pub(crate) use partition_metadata::{read_partition_metadata, write_partition_metadata};
 pub(crate) use producers::{load_producers, read_snapshot};
 
@@ -38,22 +29,21 @@ use crate::{
     error::LogError,
     event::LogEvent,
     leader_epochs::LeaderEpochs,
-    log::{CopyOrigin, Gap, Log, RecoveryMode},
+    log::{Log, RecoveryMode},
+    markers::Marker,
     producer_state::ProducerState,
-    segment::{Segment, stem},
+    segment::{Segment, corrupt, stem, suffixes},
+    stray::StrayCopy,
 };
 use collections::SortedSet;
-use corruption::{LoadError, LogDefect, repair};
 use partition_metadata::PARTITION_METADATA;
 use protocol::ids::{Offset, TopicPartition, WallMillis};
+use protocol::internal::CompactionState;
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
 use std::{
     io,
     sync::{Arc, atomic::AtomicU64},
 };
-
-/// The read size of a recovery scan, in bytes.
-const SCAN_BYTES: usize = 1 << 20;
 
 /// Whether the directory has a `partition.metadata` or a non-empty segment: see [`crate::directory::has_log`].
 pub(crate) fn exists(disk: &Disk, directory: &str) -> std::io::Result<bool> {
@@ -125,11 +115,9 @@ pub(crate) fn empty(
         segments_with_aborts: SortedSet::new(),
         durability,
         gaps: false,
-        missing: Vec::new(),
+        compaction: CompactionState::default(),
+        is_read_only: false,
         unconfirmed_batch: None,
-        is_repairing: false,
-        origin: None,
-        was_compactable: false,
         is_placeholder: false,
         is_truncated: false,
         truncated_segment: None,
@@ -148,106 +136,94 @@ pub(crate) async fn open(
     now: WallMillis,
 ) -> Result<Log, LogError> {
     let partition = read_partition_metadata(disk, directory)?;
-    let mut scope = ScanScope::default();
-    let loaded = loop {
-        match load(disk, directory, partition, &config, (recovery, log_start_offset), (now, scope)).await {
-            Ok(Ok(loaded)) => break loaded,
-            // The loop terminates, because each repair reduces the corruption.
-            Ok(Err((corruption, all))) => {
-                scope = ScanScope { all: scope.all || all, from: corruption.start_offset() };
-                repair(disk, directory, partition, corruption).await?;
-            }
-            Err(LogError::Corrupt { path, position, reason }) if !scope.all => {
-                tracing::warn!(path, position, reason, "log is corrupt: validating all segments");
-                scope = ScanScope { all: true, from: Offset::ZERO };
-            }
-            Err(error) => return Err(error),
-        }
-    };
-    let LoadedLog { log, dir_changed, truncation, truncated_bytes } = loaded;
-    // Truncate the file only once the later segments are durably deleted, so that a crash in between leaves a state
-    // that recovery has already handled.
+    let (task_disk, name) = (disk.clone(), directory.to_owned());
+    let loading =
+        move || load(|| LogLoader::new((&task_disk, &name), partition, &config, (recovery, log_start_offset), now));
+    // Loading is I/O-heavy, so it runs on a blocking thread. A panic there must not take the log directory offline.
+    let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), reason: error.to_string() };
+    let LoadedLog { log, dir_changed, torn } = runtime::task::blocking(loading).await.map_err(failed)??;
     if dir_changed {
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
     }
-    if let Some((file, length)) = truncation {
-        file.truncate(length).map_err(|error| LogError::io("truncate", directory, error))?;
-        file.sync().await.map_err(|error| LogError::io("sync", directory, error))?;
-    }
+    let truncated_bytes = if torn.is_empty() { 0 } else { cut_torn_tail(&log, torn).await? };
     runtime::sometimes!(truncated_bytes > 0, "log recovery truncated a torn tail");
+    runtime::sometimes!(log.is_damaged(), "log recovery found damage");
     emit_opened(&log, truncated_bytes);
     Ok(log)
 }
 
-/// The segments to scan in addition to those that the recovery mode requires.
-#[derive(Clone, Copy, Default)]
-struct ScanScope {
-    /// Whether to scan all segments.
-    all: bool,
-    /// Segments that end at or below this offset are skipped: an earlier scan during this start validated them.
-    from: Offset,
+/// Opens the closed copy that has just taken the name of `old`. Blocks.
+pub(crate) fn reopen(old: &Log, now: WallMillis) -> Result<Log, LogError> {
+    let start = (RecoveryMode::Clean, old.log_start_offset);
+    let loaded = load(|| LogLoader::new((&old.disk, &old.directory), old.partition, &old.config, start, now))?;
+    if let Some((base, position)) = loaded.torn.first() {
+        return Err(corrupt(&stem(&old.directory, *base), *position, "the copy is incomplete"));
+    }
+    loaded.log.durability.dir_changed();
+    Ok(loaded.log)
 }
 
-/// Loads a log, or returns the corruption to repair first and whether it interrupted a scan of all segments.
-async fn load(
-    disk: &Disk,
-    directory: &str,
-    partition: TopicPartition,
-    config: &LogConfig,
-    (recovery, log_start_offset): (RecoveryMode, Offset),
-    (now, scope): (WallMillis, ScanScope),
-) -> Result<Result<LoadedLog, (LogDefect, bool)>, LogError> {
-    let loader = LogLoader {
-        partition,
-        disk: disk.clone(),
-        directory: directory.to_owned(),
-        gaps: config.compacts,
-        gaps_are_marked: false,
-        compacted_by_kafka: false,
-        config: config.clone(),
-        now,
-        is_clean: recovery == RecoveryMode::Clean,
-        is_corrupt: scope.all,
-        is_unrecovered: false,
-        is_truncated: false,
-        missing: Vec::new(),
-        is_repairing: false,
-        origin: None,
-        was_compactable: false,
-        is_placeholder: false,
-        orphans: Vec::new(),
-        transaction_indexes: SortedSet::new(),
-        segments: Vec::new(),
-        epochs: LeaderEpochs::default(),
-        snapshots: SortedSet::new(),
-        unsynced: Vec::new(),
-        dir_changed: false,
-        truncation: None,
-        truncated_bytes: 0,
-        recovery_point: match recovery {
-            RecoveryMode::Clean => Offset::ZERO,
-            RecoveryMode::Unclean { recovery_point } => recovery_point,
-        },
-    };
-    // Loading is I/O-heavy, so it runs on a blocking thread.
-    let loaded = runtime::task::blocking(move || loader.load(recovery, log_start_offset, scope.from)).await;
-    // A panic while loading one log must not take the whole log directory offline.
-    let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), reason: error.to_string() };
-    match loaded.map_err(failed)? {
-        Ok(loaded) => Ok(Ok(loaded)),
-        Err(LoadError::NeedsRepair(corruption)) => Ok(Err((corruption, false))),
-        Err(LoadError::FullScanNeedsRepair(corruption)) => Ok(Err((corruption, true))),
-        Err(LoadError::Log(error)) => Err(error),
+/// Loads a log. If a file that recovery would trust is inconsistent, it starts again and verifies all segments.
+fn load(loader: impl Fn() -> LogLoader) -> Result<LoadedLog, LogError> {
+    match loader().load(false) {
+        Err(LogError::Corrupt { path, position, reason }) => {
+            tracing::warn!(path, position, reason, "log is inconsistent: verifying all segments");
+            loader().load(true)
+        }
+        loaded => loaded,
     }
+}
+
+/// Moves the bytes from a torn write on to a `-stray` directory, and returns their number.
+async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogError> {
+    let (disk, directory) = (&log.disk, &*log.directory);
+    let failed = |error| LogError::io("truncate", directory, error);
+    let (mut files, mut bytes) = (Vec::new(), 0);
+    for (base, position) in &torn {
+        let file = disk.open(&format!("{}.log", stem(directory, *base)), OpenMode::Existing).map_err(failed)?;
+        bytes += file.len().map_err(failed)? - position;
+        files.push((log.log_end_offset().max(*base), file, *position));
+    }
+    match keep_as_stray(log.stray_copy(), files).await {
+        // A node must start on a full disk.
+        Err(error) if error.is_disk_full() => tracing::warn!(directory, %error, "no space to keep the torn tail"),
+        kept => kept?,
+    }
+    // The active segment is cut last, so that the next start comes to the same result after a crash.
+    for (base, _) in torn.iter().rev().filter(|(base, _)| *base > log.active().base_offset) {
+        remove_segment(disk, directory, *base)?;
+    }
+    disk.sync_directory(directory).await.map_err(failed)?;
+    log.active().file.truncate(log.active().size).map_err(failed)?;
+    log.active().file.sync().await.map_err(failed)?;
+    Ok(bytes)
+}
+
+async fn keep_as_stray(mut copy: StrayCopy, files: Vec<(Offset, File, u64)>) -> Result<(), LogError> {
+    let copying = runtime::task::blocking(move || {
+        let copied = files.iter().try_for_each(|(offset, file, from)| copy.copy(*offset, file, *from..u64::MAX));
+        (copy, copied)
+    });
+    let (mut copy, mut copied) = copying.await.map_err(|error| LogError::io("copy", "a torn tail", error))?;
+    if copied.is_ok() {
+        copied = copy.finish().await;
+    }
+    copied.inspect_err(|_| drop(copy.discard()))
+}
+
+/// Deletes a segment's log file, indexes and producer snapshot.
+fn remove_segment(disk: &Disk, directory: &str, base: Offset) -> Result<(), LogError> {
+    let stem = stem(directory, base);
+    suffixes().chain(["snapshot"]).try_for_each(|suffix| remove_if_present(disk, &format!("{stem}.{suffix}")))
 }
 
 fn emit_opened(log: &Log, truncated_bytes: u64) {
     let partition = log.partition;
-    for gap in &log.missing {
-        log.emit(|| LogEvent::Missing { partition, from: gap.from, to: gap.to });
+    for offsets in log.damage() {
+        log.emit(|| LogEvent::Damaged { partition, from: offsets.start, to: offsets.end });
     }
     log.emit(|| LogEvent::Opened {
-        partition: log.partition,
+        partition,
         log_start_offset: log.log_start_offset,
         log_end_offset: log.log_end_offset(),
         truncated_bytes,
@@ -260,183 +236,183 @@ struct LogLoader {
     partition: TopicPartition,
     disk: Disk,
     directory: String,
-    /// Whether offset gaps between batches are allowed.
-    gaps: bool,
-    /// Whether the directory has the marker file that allows them.
-    gaps_are_marked: bool,
-    /// Whether the marker file records that Kafka compacted the log, which also leaves gaps between segments.
-    compacted_by_kafka: bool,
     config: LogConfig,
     now: WallMillis,
+    /// The checkpointed log start offset.
+    log_start_offset: Offset,
+    /// The checkpointed recovery point, or zero after a clean shutdown.
+    recovery_point: Offset,
+    /// The offset below which all records are known to be synced.
+    synced_below: Offset,
+    is_clean: bool,
+    /// Whether Kafka created the log, which records nowhere whether it has been compacted.
+    is_from_kafka: bool,
+    /// Whether offset gaps between batches are allowed.
+    gaps: bool,
+    markers: Vec<Marker>,
     segments: Vec<Segment>,
     epochs: LeaderEpochs,
     snapshots: SortedSet<Offset>,
     unsynced: Vec<(Offset, File)>,
     dir_changed: bool,
-    /// The file to truncate, and its new length.
-    truncation: Option<(File, u64)>,
-    truncated_bytes: u64,
-    /// The checkpointed recovery point, or zero after a clean shutdown.
-    recovery_point: Offset,
-    is_clean: bool,
-    /// Whether corruption was detected, so that the whole log must be validated.
-    is_corrupt: bool,
-    /// Whether the log is marked as not recovered after a crash.
-    is_unrecovered: bool,
-    /// Whether the recovery point may be above the durable part of the last segment.
-    is_truncated: bool,
-    /// The ranges of lost records.
-    missing: Vec<Gap>,
-    /// Whether the log is a partial copy of a compacted log.
-    is_repairing: bool,
-    origin: Option<CopyOrigin>,
-    was_compactable: bool,
-    is_placeholder: bool,
+    /// The base offsets of the segments that a torn write cuts off, each with the position of the cut.
+    torn: Vec<(Offset, u64)>,
     /// Index files whose segments do not exist.
     orphans: Vec<(Offset, String)>,
     /// The base offsets of the segments that have a transaction index or its checksum file.
     transaction_indexes: SortedSet<Offset>,
 }
 
-/// A loaded log, with the truncation and directory changes that must still be made durable.
+/// A loaded log, with the changes that must still be made durable.
 struct LoadedLog {
     log: Log,
     dir_changed: bool,
-    truncation: Option<(File, u64)>,
-    truncated_bytes: u64,
+    torn: Vec<(Offset, u64)>,
 }
 
 impl LogLoader {
-    fn load(
-        mut self,
-        recovery: RecoveryMode,
-        log_start_offset: Offset,
-        checked_below: Offset,
-    ) -> Result<LoadedLog, LoadError> {
-        let mut bases = self.find_segments()?;
-        self.drop_deleted(&mut bases, log_start_offset)?;
-        let stored_epochs = self.read_epochs()?;
-        self.check_log_start(&bases, stored_epochs.as_ref(), log_start_offset)?;
-        let scan_from = match recovery {
-            RecoveryMode::Clean => bases.len().saturating_sub(1),
-            RecoveryMode::Unclean { recovery_point } => {
-                bases.partition_point(|base| *base <= recovery_point).saturating_sub(1)
-            }
+    fn new(
+        (disk, directory): (&Disk, &str),
+        partition: TopicPartition,
+        config: &LogConfig,
+        (recovery, log_start_offset): (RecoveryMode, Offset),
+        now: WallMillis,
+    ) -> Self {
+        let (recovery_point, synced_below) = match recovery {
+            RecoveryMode::Clean => (Offset::ZERO, Offset(i64::MAX)),
+            RecoveryMode::Unclean { recovery_point } => (recovery_point, recovery_point),
         };
-        let mut scan_from = match self.is_corrupt {
-            true => scan_from.min(bases.partition_point(|base| *base < checked_below)),
-            false => scan_from,
-        };
-        self.open_closed(&bases, scan_from)?;
-        let is_open = self.is_clean && !self.is_corrupt && self.open_last_cleanly(bases.get(scan_from).copied())?;
-        if is_open {
-            scan_from = bases.len();
+        let is_from_kafka = partition_metadata::is_from_kafka(disk, directory);
+        Self {
+            partition,
+            disk: disk.clone(),
+            directory: directory.to_owned(),
+            config: config.clone(),
+            now,
+            log_start_offset,
+            recovery_point,
+            synced_below,
+            is_clean: recovery == RecoveryMode::Clean,
+            is_from_kafka,
+            gaps: config.compacts || is_from_kafka,
+            markers: Vec::new(),
+            segments: Vec::new(),
+            epochs: LeaderEpochs::default(),
+            snapshots: SortedSet::new(),
+            unsynced: Vec::new(),
+            dir_changed: false,
+            torn: Vec::new(),
+            orphans: Vec::new(),
+            transaction_indexes: SortedSet::new(),
         }
-        let mut is_contradicted = false;
-        match &stored_epochs {
-            Some(stored) if self.contradicts(stored, log_start_offset)? => {
-                (self.segments, scan_from, is_contradicted) = (Vec::new(), 0, true);
-            }
-            Some(stored) => self.epochs = stored.clone(),
-            None => self.epochs_from_headers()?,
-        }
-        self.scan(&bases[scan_from..], stored_epochs.as_ref()).map_err(|error| match error {
-            LoadError::NeedsRepair(defect) if is_contradicted => LoadError::FullScanNeedsRepair(defect),
-            error => error,
-        })?;
-        if self.segments.is_empty() {
-            let segment = Segment::open(&self.disk, &self.directory, Offset::ZERO, OpenMode::CreateNew, self.now)?;
-            self.segments.push(segment);
-            self.dir_changed = true;
-        }
-        let log_end_offset = self.segments.last().map_or(Offset::ZERO, |active| active.end_offset);
-        if let Some(first) = self.segments.first() {
-            self.epochs.truncate_from_start(first.base_offset);
-        }
-        self.epochs.truncate_from_end(log_end_offset);
-        let recovery_point = match recovery {
-            RecoveryMode::Clean => log_end_offset,
-            RecoveryMode::Unclean { recovery_point } => recovery_point,
-        };
-        self.remove_orphans()?;
-        if self.gaps && !self.gaps_are_marked {
-            // Create the marker file, because the topic's `cleanup.policy` may differ at the next start.
-            self.unsynced.push((Offset::ZERO, mark_gaps(&self.disk, &self.directory)?));
-            self.dir_changed = true;
-        }
-        if self.is_corrupt {
-            leftovers::unmark_corrupt(&self.disk, &self.directory)?;
-            self.dir_changed = true;
-        }
-        if self.is_unrecovered {
-            leftovers::unmark_unrecovered(&self.disk, &self.directory)?;
-            self.dir_changed = true;
-        }
-        Ok(self.into_log((log_start_offset, recovery_point), stored_epochs)?)
     }
 
-    fn into_log(
-        self,
-        (checkpointed_start, recovery_point): (Offset, Offset),
-        stored_epochs: Option<LeaderEpochs>,
-    ) -> Result<LoadedLog, LogError> {
-        let stored = stored_epochs.unwrap_or_default();
-        let unconfirmed_batch = self.unconfirmed_batch(&stored)?;
-        let Self { partition, disk, directory, config, now, segments, epochs, snapshots, .. } = self;
-        let Self { unsynced, truncation, gaps, missing, .. } = self;
-        let (log_start_offset, log_end_offset) = (segments[0].base_offset, segments[segments.len() - 1].end_offset);
-        let durability = Durability::new(&disk, &directory, partition, recovery_point, log_end_offset, &stored);
-        if epochs != stored {
-            durability.set_epochs(&epochs);
+    fn has(&self, marker: Marker) -> bool {
+        self.markers.contains(&marker)
+    }
+
+    fn load(mut self, scans_all: bool) -> Result<LoadedLog, LogError> {
+        let mut bases = self.find_segments()?;
+        self.drop_deleted(&mut bases, self.log_start_offset)?;
+        let stored = self.read_epochs()?;
+        self.restore_first_segment(&mut bases, stored.as_ref())?;
+        if self.has(Marker::Truncated) && !self.is_clean {
+            self.synced_below = self.synced_below.min(bases[bases.len() - 1]);
         }
-        if !self.is_clean {
-            // After a truncation the checkpoint may overstate the durable part of the last segment, so the next flush
-            // includes it.
-            durability.truncated(segments[segments.len() - 1].base_offset);
+        let scans_all = scans_all || self.has(Marker::Unrecovered);
+        if !scans_all {
+            self.open_closed(&bases, bases.partition_point(|base| *base <= self.synced_below).saturating_sub(1))?;
+            if self.is_clean {
+                self.open_last_cleanly(bases[bases.len() - 1])?;
+            }
+            self.check_last_epoch(stored.as_ref())?;
         }
-        let truncated_segment = self.is_truncated.then(|| segments[segments.len() - 1].base_offset);
-        let producers = ProducerState::new(log_start_offset);
-        let mut log = Log {
-            disk,
-            directory,
-            partition,
-            config,
-            segments,
-            log_start_offset,
-            epochs,
-            producers,
-            snapshots,
+        self.epochs = stored.clone().unwrap_or_default();
+        self.scan(&bases[self.segments.len()..], stored.as_ref())?;
+        if self.gaps && !self.has(Marker::Compacted) {
+            // Create the marker file, because the topic's `cleanup.policy` may differ at the next start.
+            self.unsynced.push((Offset::ZERO, Marker::Compacted.create(&self.disk, &self.directory)?));
+            self.dir_changed = true;
+        }
+        let mut log = self.take_log(&stored.unwrap_or_default())?;
+        self.restore_derived_state(&mut log, scans_all)?;
+        // A crashed process may have created or deleted files without an fsync of the directory. A power loss could
+        // then lose a new segment with all its flushed records, or restore truncated segments after newer records.
+        Ok(LoadedLog { log, dir_changed: self.dir_changed || !self.is_clean, torn: self.torn })
+    }
+
+    /// Moves the segments into a log that has no producer state yet.
+    fn take_log(&mut self, stored: &LeaderEpochs) -> Result<Log, LogError> {
+        let (start, active) = (self.segments[0].base_offset, &self.segments[self.segments.len() - 1]);
+        let (active_base, end) = (active.base_offset, active.end_offset);
+        self.epochs.truncate_from_start(start);
+        self.epochs.truncate_from_end(end);
+        let recovery_point = if self.is_clean { end } else { self.recovery_point };
+        let compaction = self.markers.iter().filter_map(|marker| match marker {
+            Marker::Compaction(state) => Some(*state),
+            _ => None,
+        });
+        let log = Log {
+            disk: self.disk.clone(),
+            directory: self.directory.clone(),
+            partition: self.partition,
+            config: self.config.clone(),
+            unconfirmed_batch: self.unconfirmed_batch(stored)?,
+            // Nothing that is derived depends on lost segments at the start, as it does not on deleted ones.
+            is_read_only: self
+                .segments
+                .iter()
+                .any(|it| !it.damage.is_empty() && (it.base_offset > start || it.size > 0 || start == active_base)),
+            segments: std::mem::take(&mut self.segments),
+            log_start_offset: start,
+            epochs: self.epochs.clone(),
+            producers: ProducerState::new(start),
+            snapshots: self.snapshots.clone(),
             segments_with_aborts: SortedSet::new(),
-            durability,
-            gaps,
-            missing,
-            unconfirmed_batch,
-            is_repairing: self.is_repairing,
-            origin: self.origin,
-            was_compactable: self.was_compactable,
-            is_placeholder: self.is_placeholder,
-            is_truncated: self.is_truncated,
-            truncated_segment,
-            first_dirty_offset: log_start_offset,
+            durability: Durability::new(&self.disk, &self.directory, self.partition, recovery_point, end, stored),
+            gaps: self.gaps,
+            compaction: compaction.max().unwrap_or_default(),
+            is_placeholder: self.has(Marker::Placeholder),
+            is_truncated: self.has(Marker::Truncated),
+            truncated_segment: self.has(Marker::Truncated).then_some(active_base),
+            first_dirty_offset: start,
             truncations: Arc::new(AtomicU64::new(0)),
             undecodable_logged: Arc::new((-1).into()),
         };
-        unsynced.into_iter().for_each(|(min_end_offset, file)| log.durability.register_aux_file(min_end_offset, file));
+        if log.epochs != *stored {
+            log.durability.set_epochs(&log.epochs);
+        }
+        if log.is_truncated && !self.is_clean {
+            log.durability.truncated(active_base);
+        }
+        self.unsynced
+            .drain(..)
+            .for_each(|(min_end_offset, file)| log.durability.register_aux_file(min_end_offset, file));
+        Ok(log)
+    }
+
+    /// Rebuilds the transaction indexes and the producer state, or makes the log read-only if damage prevents that.
+    fn restore_derived_state(&mut self, log: &mut Log, is_verified: bool) -> Result<(), LogError> {
         log.mark_if_below_checkpoint()?;
+        let indexed = log.check_not_read_only().and_then(|()| log.rebuild_transaction_indexes(self.now));
+        match indexed.and_then(|()| log.restore_producers(self.now)) {
+            Err(error) if error.is_corruption() && (is_verified || log.is_read_only) => {
+                self.dir_changed = true;
+                return log.make_read_only().and_then(|()| log.restore_deleted_producers(self.now));
+            }
+            removed => self.dir_changed |= removed?,
+        }
         if log.gaps && log.active().gap_index.bytes_in_memory() > 0 {
             log.mark_gap_in_active_segment()?;
         }
         if !self.is_clean {
-            log.remove_snapshots_after_lost_write(checkpointed_start, recovery_point)?;
+            log.include_last_snapshots_in_next_flush(self.recovery_point)?;
         }
-        log.rebuild_transaction_indexes(now)?;
-        // A crashed process may have created or deleted files without an fsync of the directory. A power loss could
-        // then lose a new segment with all its flushed records, or restore truncated segments after newer records.
-        let dir_changed = log.restore_producers(now)? || self.dir_changed || !self.is_clean;
-        if !self.is_clean {
-            log.include_last_snapshots_in_next_flush(recovery_point)?;
+        if self.has(Marker::Unrecovered) {
+            Marker::Unrecovered.remove(&self.disk, &self.directory)?;
+            self.dir_changed = true;
         }
-        Ok(LoadedLog { log, dir_changed, truncation, truncated_bytes: self.truncated_bytes })
+        self.remove_orphans()
     }
 
     /// Deletes the segments that lie entirely below the log start offset. A log may roll at that offset after it was
@@ -448,52 +424,45 @@ impl LogLoader {
             count -= 1;
         }
         for base in bases.drain(..count) {
-            self.remove_files(base)?;
+            remove_segment(&self.disk, &self.directory, base)?;
+            self.snapshots.remove(&base);
+            self.dir_changed = true;
         }
         Ok(())
     }
 
-    /// Detects lost segments at the start of the log. The log started at the checkpointed log start offset or at its
-    /// first leader epoch, whichever is later, so any offsets between that and the first segment are missing.
-    fn check_log_start(
-        &self,
-        bases: &[Offset],
+    /// Creates an empty segment in place of lost ones at the start of the log. The log started at the checkpointed log
+    /// start offset or at its first leader epoch, whichever is later.
+    fn restore_first_segment(
+        &mut self,
+        bases: &mut Vec<Offset>,
         epochs: Option<&LeaderEpochs>,
-        log_start_offset: Offset,
-    ) -> Result<(), LoadError> {
-        let Some(epoch) = epochs.and_then(|epochs| epochs.entries().first()) else { return Ok(()) };
-        let (from, to) = (log_start_offset.max(epoch.start_offset), bases.first().copied());
-        // An open-ended gap does not account for records that were appended after it was recorded.
-        let is_recorded = |to: Offset| {
-            let mut recorded = self.missing.iter().filter(|gap| gap.to != Offset(i64::MAX));
-            recorded.any(|gap| gap.from <= from && to <= gap.to)
-        };
-        match to.is_none_or(|to| from < to && !is_recorded(to)) {
-            true => Err(LogDefect::Missing { from, to }.into()),
-            false => Ok(()),
+    ) -> Result<(), LogError> {
+        let start =
+            epochs.and_then(|epochs| epochs.entries().first()).map(|it| it.start_offset.max(self.log_start_offset));
+        if bases.first().is_none_or(|first| start.is_some_and(|start| start < *first)) {
+            bases.insert(0, start.unwrap_or(Offset::ZERO));
+            Segment::open(&self.disk, &self.directory, bases[0], OpenMode::CreateNew, self.now)?;
+            self.synced_below = self.synced_below.max(bases.get(1).copied().unwrap_or(Offset::ZERO));
+            self.dir_changed = true;
         }
+        Ok(())
     }
 
     /// Opens the first `count` segments, which need no scan, and rebuilds their indexes if necessary.
-    fn open_closed(&mut self, bases: &[Offset], count: usize) -> Result<(), LoadError> {
+    fn open_closed(&mut self, bases: &[Offset], count: usize) -> Result<(), LogError> {
         for (at, base) in bases[..count].iter().enumerate() {
             let end_offset = bases[at + 1];
             let mut segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
-            if segment.size == 0 {
-                self.check_empty_segment(*base, end_offset)?;
-            }
             let is_open = segment.open_indexes(&self.disk, end_offset, self.gaps)?;
             if !is_open || !self.is_contiguous(segment.end_offset, end_offset) {
                 runtime::reachable!("log recovery rebuilt an index of a closed segment");
                 tracing::warn!(path = segment.path("index"), "index is missing or corrupt: rebuilding it");
                 let size = segment.file.len().map_err(|error| LogError::io("measure", segment.path("log"), error))?;
                 segment.size = size;
-                match segment.rebuild_indexes(self.config.index_interval_bytes) {
-                    Ok(()) if self.is_contiguous(segment.end_offset, end_offset) => {}
-                    Ok(()) | Err(LogError::Corrupt { .. }) => {
-                        return Err(self.classify_corruption(&segment, size, &bases[at + 1..])?);
-                    }
-                    Err(error) => return Err(error.into()),
+                segment.rebuild_indexes(self.config.index_interval_bytes)?;
+                if !self.is_contiguous(segment.end_offset, end_offset) {
+                    return Err(corrupt(segment.stem(), size, "the segment does not end where the next one starts"));
                 }
                 self.open_transaction_index(&mut segment)?;
                 self.close_segment(&mut segment, end_offset)?;
@@ -504,22 +473,6 @@ impl LogLoader {
             self.segments.push(segment);
         }
         Ok(())
-    }
-
-    /// Classifies the corruption of a closed segment that does not end at the next segment's base offset.
-    fn classify_corruption(&self, segment: &Segment, size: u64, after: &[Offset]) -> Result<LoadError, LogError> {
-        let (base, next) = (segment.base_offset, after[0]);
-        let known = self.initial_context(base, Some(next));
-        let survey = self.survey(segment, size, &known)?;
-        if self.is_compacted(segment, size, &known, &survey)? {
-            return Ok(LogDefect::Compacted.into());
-        }
-        self.check_format(segment, &survey)?;
-        if survey.is_intact() {
-            return Ok(LogDefect::Missing { from: survey.first.next_offset, to: Some(next) }.into());
-        }
-        let overlap = self.resolve_overlap(segment, size, &survey.first, (next, &after[1..]))?;
-        Ok(overlap.unwrap_or(LogDefect::Corrupt { base, survey, next: Some(next), was_durable: true }).into())
     }
 
     /// Closes a segment that ends at `end_offset`, the base offset of the next one, and writes its index files.
@@ -534,13 +487,12 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Opens the active segment after a clean shutdown. Returns `false` if its files are inconsistent with one.
-    fn open_last_cleanly(&mut self, base: Option<Offset>) -> Result<bool, LogError> {
-        let Some(base) = base else { return Ok(true) };
+    /// Opens the active segment after a clean shutdown, unless its files are inconsistent with one.
+    fn open_last_cleanly(&mut self, base: Offset) -> Result<(), LogError> {
         let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         // The end offset comes from a header that is not verified. A clean shutdown leaves a producer snapshot there.
         let opened = segment.load_indexes(&self.disk, self.gaps)?
-            && (segment.size == 0
+            && (segment.size == 0 && self.synced_end(false) <= base
                 || runtime::mutated!(
                     "last-batch-is-trusted",
                     self.snapshots.last() == Some(&segment.end_offset),
@@ -556,7 +508,7 @@ impl LogLoader {
                 "active segment is inconsistent after a clean shutdown: recovering it"
             );
         }
-        Ok(opened)
+        Ok(())
     }
 }
 

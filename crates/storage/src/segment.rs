@@ -3,9 +3,11 @@
 //! A lookup uses an index and then scans batch headers. The offset and time indexes are only hints: if one disagrees
 //! with the log file, the segment is scanned from its start.
 
+mod damage;
 mod headers;
 mod index_files;
 
+pub(crate) use damage::Damage;
 pub(crate) use headers::HeaderIterator;
 
 use crate::{
@@ -76,8 +78,9 @@ pub(crate) struct Segment {
     pub first_timestamp: Option<WallMillis>,
     pub created: WallMillis,
     bytes_since_index: u64,
-    /// The file size when the segment was opened. An earlier process wrote the bytes below it.
-    size_at_open: u64,
+    /// The ranges that cannot be read, in ascending order.
+    pub damage: Vec<Damage>,
+    pub verified: damage::VerifiedTail,
     recent: VecDeque<BatchSpan>,
     /// The path of the segment's files without the suffix.
     stem: Arc<str>,
@@ -114,7 +117,7 @@ impl Segment {
     pub fn create_with_suffix(disk: &Disk, place: (&str, Offset, &str), created: WallMillis) -> Result<Self, LogError> {
         let mut segment = Self::open_as(disk, place, OpenMode::Create, created)?;
         segment.file.truncate(0).map_err(|error| LogError::io("truncate", segment.path("log"), error))?;
-        (segment.size, segment.size_at_open) = (0, 0);
+        segment.size = 0;
         Ok(segment)
     }
 
@@ -146,7 +149,8 @@ impl Segment {
             first_timestamp: None,
             created: now,
             bytes_since_index: 0,
-            size_at_open: size,
+            damage: Vec::new(),
+            verified: damage::VerifiedTail::default(),
             recent: VecDeque::new(),
             stem: stem.into(),
         }
@@ -156,6 +160,8 @@ impl Segment {
     /// (`LogSegment.largestTimestamp`).
     pub fn largest_timestamp(&self) -> WallMillis {
         match self.largest.timestamp {
+            // Log recovery could not read all timestamps, and retention must not delete those records early.
+            _ if !self.damage.is_empty() => self.largest.timestamp.max(self.created),
             WallMillis(0..) => self.largest.timestamp,
             _ => self.file.modified().map_or(self.created, WallMillis),
         }
@@ -185,11 +191,6 @@ impl Segment {
     /// same leader epoch are equal below it.
     pub fn last_batch_checksum(&self) -> u32 {
         self.gap_index.last_batch_checksum().unwrap_or(0)
-    }
-
-    /// Returns whether this process recently wrote the batch at `position`.
-    pub fn is_recently_written(&self, position: u64) -> bool {
-        position >= self.size_at_open && self.recent.front().is_some_and(|oldest| position >= oldest.position)
     }
 
     fn corrupt(&self, position: u64, reason: impl ToString) -> LogError {
@@ -364,7 +365,7 @@ impl Segment {
 
     /// Returns an iterator over the batch headers between two positions. `position` must be a batch boundary.
     pub fn headers(&self, position: u64, end: u64) -> HeaderIterator {
-        HeaderIterator::new(self.file.clone(), self.stem.clone(), position, end)
+        HeaderIterator::new(self.file.clone(), self.stem.clone(), position, end).skipping(&self.damage)
     }
 
     /// Returns the file position from which to scan for `timestamp`.
@@ -391,7 +392,8 @@ impl Segment {
     /// truncate the file, or `None` if there is no such batch. The indexes must be in memory.
     pub fn truncate(&mut self, offset: Offset) -> Result<Option<u64>, LogError> {
         let Some(span) = self.find(offset)? else { return Ok(None) };
-        let end = if span.base_offset > offset { self.end_before(span.position)? } else { span.base_offset };
+        let may_follow_gap = span.base_offset > offset || self.gap_index.bytes_in_memory() > 0;
+        let end = if may_follow_gap { self.end_before(span.position)? } else { span.base_offset };
         self.discard_from(BatchBoundary { position: span.position, offset: end })?;
         Ok(Some(span.position))
     }

@@ -10,14 +10,14 @@ use std::{io, ops::Range};
 
 /// The size of the copy buffer.
 const CHUNK_BYTES: usize = 1 << 20;
-/// Marker file: the copy is incomplete, and the next startup deletes it.
-const UNFINISHED: &str = "unfinished";
 
 /// A quarantine copy that is being written to a `-stray` directory.
 #[derive(Debug)]
 pub struct StrayCopy {
     disk: Disk,
+    /// A `-delete` name until the copy is complete, so that the next start removes an interrupted one.
     directory: String,
+    final_name: String,
     partition: TopicPartition,
     segment_bytes: u64,
     /// The paths of the copied segments. `active` holds the open file and the size of the last one.
@@ -28,13 +28,14 @@ pub struct StrayCopy {
 impl StrayCopy {
     /// Creates an empty copy. The first append creates its directory.
     pub(crate) fn new(disk: &Disk, log_directory: &str, partition: TopicPartition, segment_bytes: u64) -> Self {
-        let directory = crate::directory::stray_name(log_directory);
-        Self { disk: disk.clone(), directory, partition, segment_bytes, segments: Vec::new(), active: None }
+        let final_name = crate::directory::stray_name(log_directory);
+        let directory = crate::directory::deleted_name(log_directory, runtime::rand::uuid());
+        Self { disk: disk.clone(), directory, final_name, partition, segment_bytes, segments: Vec::new(), active: None }
     }
 
-    /// Returns the name of the copy's directory.
+    /// Returns the name of the complete copy's directory.
     pub fn directory(&self) -> &str {
-        &self.directory
+        &self.final_name
     }
 
     /// Appends raw log bytes that start at `base_offset`, without validating them. Blocks on disk I/O, and leaves a
@@ -47,7 +48,6 @@ impl StrayCopy {
         if self.segments.is_empty() {
             let created = self.disk.create_directory(&self.directory);
             created.map_err(|error| LogError::io("create", &self.directory, error))?;
-            self.create(&format!("{}/{UNFINISHED}", self.directory))?;
         }
         let (file, size) = match self.active.take() {
             Some(active) => active,
@@ -113,9 +113,8 @@ impl StrayCopy {
             self.disk.open(path, OpenMode::Existing).map_err(failed)?.sync().await.map_err(failed)?;
         }
         recovery::write_partition_metadata(&self.disk, &self.directory, self.partition).await?;
-        self.disk.sync_directory("").await.map_err(failed)?;
-        recovery::remove_if_present(&self.disk, &format!("{}/{UNFINISHED}", self.directory))?;
-        self.disk.sync_directory(&self.directory).await.map_err(failed)
+        self.disk.rename(&self.directory, &self.final_name).map_err(failed)?;
+        self.disk.sync_directory("").await.map_err(failed)
     }
 
     /// Deletes the copy.
@@ -127,13 +126,8 @@ impl StrayCopy {
     }
 }
 
-/// Returns whether the directory holds an incomplete copy.
-pub(crate) fn is_unfinished(disk: &Disk, directory: &str) -> bool {
-    disk.exists(&format!("{directory}/{UNFINISHED}"))
-}
-
 /// Reads a file in chunks from `from` up to `to` or the end of the file, whichever comes first.
-pub(crate) fn for_each_chunk(
+fn for_each_chunk(
     file: &File,
     from: u64,
     to: u64,

@@ -271,14 +271,6 @@ impl TransactionIndex {
     }
 }
 
-/// Returns the entries in the index file of a segment that has lost batches, or none if the file does not match its
-/// checksum. The segment's last batch is not compared, because it may be among the lost ones.
-pub(crate) fn salvage(disk: &Disk, stem: &str) -> Result<Vec<AbortedTransaction>, LogError> {
-    let bytes = read_if_present(disk, &format!("{stem}.{TXN_INDEX}"))?.unwrap_or_default();
-    let stored = read_if_present(disk, &format!("{stem}.{TXN_CHECKSUM}"))?;
-    let is_intact = stored.is_none_or(|stored| stored.ends_with(&crc32c(&bytes).to_be_bytes()));
-    Ok(decode(&bytes).filter(|_| is_intact).collect())
-}
 
 fn decode(bytes: &[u8]) -> impl DoubleEndedIterator<Item = AbortedTransaction> {
     bytes.chunks_exact(ENTRY_BYTES).map(|entry| {

@@ -26,6 +26,7 @@ pub(super) fn partition(
         current_leader: None,
         aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then_some(fetched.aborted_transactions),
         preferred_read_replica: fetched.preferred_read_replica.unwrap_or(BrokerId::NONE),
+        compaction: fetched.compaction,
         records: fetched.records.into_iter().map(|records| records.slice).collect(),
     }
 }

@@ -102,13 +102,6 @@ fn elect_one(
                 );
                 return Err((not_available, why));
             }
-            ElectionChoice::NeedsRepair => {
-                let why = format!(
-                    "The only available log of {name}-{partition} needs repair, and its disk is full: free up disk space and \
-                     restart the broker"
-                );
-                return Err((not_available, why));
-            }
         };
     }
     let record = change_record(tp, state, &change.build()).ok_or_else(|| error(not_available))?;

@@ -1,10 +1,10 @@
-//! Pure. Replicas that lost their data to corruption or a replaced disk. They must be re-replicated before they can
+//! Pure. Replicas whose log cannot be opened or whose disk was replaced. They must be re-replicated before they can
 //! lead.
 //!
-//! A broker reports a corrupt replica by assigning it to the lost directory (AssignReplicasToDirs). If another replica
+//! A broker reports a replica without a log by assigning it to the lost directory (AssignReplicasToDirs). If another replica
 //! has all committed records, that one leads, in a new leader epoch even if it was already the leader. The recreated
 //! replica has the same broker epoch, so only a new leader epoch discards the leader's record of its progress. If no
-//! other replica has all committed records, the controller rejects the report and the corrupt log is kept.
+//! other replica has all committed records, the controller rejects the report and the files are kept.
 
 use super::{ChangeBuilder, change_record, is_electable, new_change};
 use crate::control::draft::MetadataDraft;
@@ -13,13 +13,13 @@ use metadata::record::Record;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, DirectoryId, TopicPartition};
 
-/// Handles a corrupt replica: removes it from the ISR, the ELR and the leadership until it is re-replicated. The leader
+/// Handles a replica without a log: removes it from the ISR, the ELR and the leadership until it is re-replicated. The leader
 /// epoch is bumped even if the leader stays. That invalidates the leader's view of the replica's progress, which is
 /// necessary because the recreated replica has the same broker epoch.
 ///
 /// # Errors
-/// `INELIGIBLE_REPLICA` if no other replica with all committed records can lead. The readable part of the corrupt log
-/// is then the only copy, and is kept.
+/// `INELIGIBLE_REPLICA` if no other replica with all committed records can lead. The files
+/// may then be the only copy, and are kept.
 #[instrumentation::mutate]
 pub(in crate::control) fn mark_replica_lost(
     draft: &mut MetadataDraft<'_>,
@@ -41,7 +41,7 @@ pub(in crate::control) fn mark_replica_lost(
     if let Record::PartitionChange { leader: named, .. } = &mut record {
         *named = Some(Some(leader));
     }
-    // Mark the replica as lost first, so that the corrupt log does not fetch in the new leader epoch.
+    // Mark the replica as lost first, so that the old log does not fetch in the new leader epoch.
     draft.push(Record::ReplicaDirectory { topic_id, partition, broker_id, directory: DirectoryId::LOST });
     draft.push(record);
     Ok(())

@@ -5,7 +5,7 @@
 //! the most records or have been restored from an old backup. The other replicas would then truncate the records that
 //! it is missing.
 //!
-//! Logs are ranked by their last leader epoch and their end offset, less the records that they are missing
+//! Logs are ranked by their last leader epoch and their end offset, and damaged records count as present
 //! (`crates/protocol/src/internal/log_extent.rs`). If only one log ends in a leader epoch that never had a leader, that epoch
 //! is corrupt, and the log is ranked by its previous epoch.
 //!
@@ -78,6 +78,7 @@ pub(in crate::control) fn recover(
         }
     }
     super::restore::bump_past_log_epochs(draft, request);
+    request.replicas.iter().for_each(|info| super::damaged::hand_over(draft, request.broker_id, info));
     ReplicaLogInfoResponse { error_code: ErrorCode::None.code() }
 }
 
@@ -132,8 +133,6 @@ pub(super) enum ElectionChoice {
     AnyReplica,
     /// Some active replicas have not reported yet.
     AwaitingReports,
-    /// The only available log needs repair, and its disk has no space for that.
-    NeedsRepair,
 }
 
 /// Chooses a leader among the active replicas, based on the reports received so far.
@@ -154,7 +153,6 @@ pub(super) fn choose_now(
     };
     match most_complete(image, state, reports, acceptable) {
         Some(leader) => ElectionChoice::Leader(leader),
-        None if is_any_awaited(image, state, reports, acceptable) => ElectionChoice::NeedsRepair,
         None => ElectionChoice::AnyReplica,
     }
 }
@@ -168,19 +166,7 @@ fn all_reported_or_timed_out(
     now: MonotonicMillis,
 ) -> bool {
     now.since(reports.since) >= REPORT_TIMEOUT_MS
-        || !is_any_awaited(image, state, reports, |replica| is_electable(image, state, replica))
-}
-
-/// Returns whether a replica that matches the filter has not reported, or has a log that needs repair.
-#[instrumentation::mutate]
-fn is_any_awaited(
-    image: &Image,
-    state: &PartitionImage,
-    reports: &PartitionReports,
-    filter: impl Fn(BrokerId) -> bool,
-) -> bool {
-    let is_awaited = |replica| matches!(reported(image, reports, replica), None | Some(ReplicaReport::NeedsRepair));
-    state.replicas.iter().any(|replica| filter(*replica) && is_awaited(*replica))
+        || !is_any_unreported(image, state, reports, |replica| is_electable(image, state, replica))
 }
 
 /// Returns whether a replica that matches the filter has not reported.
@@ -194,7 +180,7 @@ fn is_any_unreported(
     state.replicas.iter().any(|replica| filter(*replica) && reported(image, reports, *replica).is_none())
 }
 
-/// Returns whether a replica may still have records: its broker is registered, and has not given up the log as corrupt
+/// Returns whether a replica may still have records: its broker is registered, and has not given up the log
 /// in favour of a complete replica (`controller/src/control/partitions/lost.rs`).
 #[instrumentation::mutate]
 fn may_have_records(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
@@ -225,7 +211,7 @@ fn most_complete(
     let candidates = state.replicas.iter().copied().filter(|replica| is_candidate(*replica));
     let reported = candidates.filter_map(|replica| match reported(image, reports, replica)? {
         ReplicaReport::Log { extent, is_corrupt, .. } => Some((replica, extent, *is_corrupt)),
-        ReplicaReport::NoLog | ReplicaReport::NeedsRepair => None,
+        ReplicaReport::NoLog => None,
     });
     // The CRC does not cover a batch's leader epoch. An epoch that never had a leader is treated as corrupt, and the
     // log is ranked by its previous epoch. The exception is a second log with such an epoch, as after a metadata

@@ -49,6 +49,7 @@ fn request(api: &Api, target: &Target<'_>, cluster_id: String, elements: usize) 
         api::PRODUCER_SNAPSHOT => {
             frame(&ProducerSnapshotRequest { partition: tp(0), current_leader_epoch, offset: Offset::ZERO })
         }
+        api::REPLICA_READ => frame(&ReplicaReadRequest { partition: tp(0), offsets: Offset::ZERO..Offset(i64::MAX) }),
         api::BROKER_AUTHENTICATE => frame(&BrokerAuthenticateRequest { broker_id, proof: body }),
         _ => {
             assert!(!api.is_internal(), "add a request of {}", api.name);

@@ -7,7 +7,7 @@
 use super::{
     BrokerAuthenticateRequest, BrokerAuthenticateResponse, BrokerProbeRequest, BrokerProbeResponse,
     MetadataFetchRequest, MetadataFetchResponse, ProducerSnapshotRequest, ProducerSnapshotResponse, RaftRequest,
-    RaftResponse, ReplicaLogInfoRequest, ReplicaLogInfoResponse,
+    RaftResponse, ReplicaLogInfoRequest, ReplicaLogInfoResponse, ReplicaReadRequest, ReplicaReadResponse,
 };
 use crate::api;
 use crate::ids::MetadataOffset;
@@ -83,6 +83,7 @@ internal_calls! {
     REPLICA_LOG_INFO: ReplicaLogInfoRequest -> ReplicaLogInfoResponse,
     PRODUCER_SNAPSHOT: ProducerSnapshotRequest -> ProducerSnapshotResponse,
     BROKER_AUTHENTICATE: BrokerAuthenticateRequest -> BrokerAuthenticateResponse,
+    REPLICA_READ: ReplicaReadRequest -> ReplicaReadResponse,
 }
 
 const NO_TAGGED_FIELDS: u8 = 0;

@@ -7,15 +7,13 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of leader epochs in a [`LogExtent`]. The most recent ones are kept.
 pub const EPOCHS_MAX: usize = 16;
 
-/// A summary of a replica's log: its end offset, missing records and recent leader epochs.
+/// A summary of a replica's log: its end offset and recent leader epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogExtent {
     /// The leader epoch of the last record, or `None` if the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset.
     pub end: Offset,
-    /// The number of offsets below the log end offset whose records are missing here but may exist on another replica.
-    pub missing: i64,
     /// The start offsets of up to [`EPOCHS_MAX`] of the most recent leader epochs, in ascending order.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
 }
@@ -24,30 +22,13 @@ impl LogExtent {
     /// Returns whether this log has more committed records than `other`.
     ///
     /// The log whose last record has the higher leader epoch contains all committed records of the other log, and more.
-    /// It wins unless it is missing more records than it adds. A log that retention has emptied has no last leader
-    /// epoch. In that case, or if the epochs are equal, the end offsets less the missing offsets decide.
+    /// A log that retention has emptied has no last leader epoch. In that case, or if the epochs are equal, the end
+    /// offsets decide. Damaged records count as present, because any other replica can replace them after the election.
     pub fn is_more_complete_than(&self, other: &Self) -> bool {
         match (self.last_epoch, other.last_epoch) {
-            (Some(own), Some(others)) if own > others => {
-                self.missing <= self.offsets_beyond(other).saturating_add(other.missing)
-            }
-            (Some(own), Some(others)) if own < others => {
-                other.missing > other.offsets_beyond(self).saturating_add(self.missing)
-            }
-            _ => self.effective_end() > other.effective_end(),
+            (Some(own), Some(others)) if own != others => own > others,
+            _ => self.end > other.end,
         }
-    }
-
-    /// Returns the log end offset less the number of missing offsets.
-    fn effective_end(&self) -> i64 {
-        self.end.0.saturating_sub(self.missing)
-    }
-
-    /// Returns the number of offsets beyond the common prefix with `older`, a log that ends in a lower leader epoch.
-    fn offsets_beyond(&self, older: &Self) -> i64 {
-        let first_newer = self.epochs.iter().find(|(epoch, _)| Some(*epoch) > older.last_epoch);
-        let shared = first_newer.map_or(self.end, |(_, start)| *start).min(older.end);
-        self.end.0.saturating_sub(shared.0)
     }
 }
 

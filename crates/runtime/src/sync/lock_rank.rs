@@ -120,8 +120,6 @@ lock_order! {
     // These are late in the order so that any of the above can report to them.
     /// The clock by which producer state expires.
     ExpiryClock;
-    /// The replicas that await a repair.
-    PendingRepairs;
     /// The time of the controller's last response to a heartbeat.
     LastHeartbeat;
     /// The partitions that have changed since a periodic job ran.

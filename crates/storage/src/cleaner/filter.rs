@@ -34,6 +34,7 @@ use bytes::BytesMut;
 use collections::SortedMap;
 use protocol::{
     ids::{Offset, ProducerEpoch, ProducerId, WallMillis},
+    internal::CompactionState,
     record_batch::{BatchError, BatchHeader, DecompressedBatch, EndTransactionMarker, RecordView, empty_batch},
 };
 
@@ -137,7 +138,8 @@ impl RecordFilter {
         let retain_empty = (header.has_producer_id() && self.producers.retains(header))
             || header.next_offset() == self.first_uncleanable
             || batch.is_last
-            || batch.starts_epoch;
+            || batch.starts_epoch
+            || crate::log::is_hole(header);
         let unpacked = DecompressedBatch::decompress(batch.bytes, self.budget)?;
         let (mut kept, mut tombstones, mut count) = (Vec::new(), false, 0);
         for record in unpacked.records() {
@@ -170,6 +172,14 @@ impl RecordFilter {
             return Ok(FilterResult::Retain);
         }
         unpacked.retain(horizon, &kept).map(FilterResult::Rewrite)
+    }
+
+    /// Adds a batch that [`Self::apply`] has changed to what the cleaned segment lacks.
+    pub fn record_removal(&self, header: &BatchHeader, map: &OffsetMap, state: &mut CompactionState) {
+        state.compacted_below = map.latest().plus(1).max(header.next_offset());
+        if self.is_expired(header) {
+            state.expiry.below = header.next_offset();
+        }
     }
 
     fn should_retain(&self, header: &BatchHeader, record: &RecordView<'_>, offset: Offset, map: &OffsetMap) -> bool {

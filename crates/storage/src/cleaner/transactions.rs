@@ -6,10 +6,10 @@
 //! index; gregor scans the batches first, so that a lost index cannot make the cleaner replace committed records with
 //! aborted ones.
 //!
-//! A transaction that is open where the log has lost records ([`Gap`]) may have lost its marker, so the producer's next
+//! A transaction that is open where an operator has given up records may have lost its marker, so the producer's next
 //! marker says nothing about it. Its outcome is unknown, and decides no deletion.
 
-use crate::log::Gap;
+use crate::log::is_hole;
 use collections::{SortedMap, SortedSet};
 use protocol::{
     ids::{Offset, ProducerId},
@@ -34,7 +34,7 @@ pub(crate) struct AbortedTransactions {
     ongoing: SortedMap<ProducerId, Offset>,
     /// The producer id and marker offset of each aborted transaction, by first offset.
     aborted: SortedMap<Offset, (ProducerId, Offset)>,
-    /// The producer id of each transaction that is open at a gap, and its offsets up to that gap.
+    /// The producer id of each transaction that is open at a hole, and its offsets up to that hole.
     unknown: Vec<(ProducerId, Range<Offset>)>,
     /// The offset after the previous batch.
     next_offset: Offset,
@@ -42,10 +42,10 @@ pub(crate) struct AbortedTransactions {
 }
 
 impl AbortedTransactions {
-    /// Processes the next batch. `marker` is the decoded marker of a control batch, and `gaps` are the log's.
-    pub fn on_batch(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>, gaps: &[Gap]) {
+    /// Processes the next batch. `marker` is the decoded marker of a control batch.
+    pub fn on_batch(&mut self, header: &BatchHeader, marker: Option<EndTransactionMarker>) {
         let skipped = std::mem::replace(&mut self.next_offset, header.next_offset())..header.base_offset;
-        if gaps.iter().any(|gap| gap.from.max(skipped.start) < gap.to.min(skipped.end)) {
+        if is_hole(header) {
             let open = std::mem::take(&mut self.ongoing);
             self.unknown.extend(open.iter().map(|(producer_id, first)| (*producer_id, *first..skipped.start)));
         }

@@ -210,17 +210,18 @@ impl Log {
     fn adopt_epoch(&mut self, leader_epoch: LeaderEpoch, start_offset: Offset) -> bool {
         let is_new = leader_epoch.0 >= 0 && self.epochs.assign(leader_epoch, start_offset);
         if is_new {
-            self.durability.set_epochs(&self.epochs);
+            self.store_epochs();
         }
         is_new
     }
 
     /// Writes batches that end at offset `end` to the active segment. Any failure takes the log offline.
-    fn write(&self, bytes: &[u8], end: Offset) -> Result<(), LogError> {
+    fn write(&mut self, bytes: &[u8], end: Offset) -> Result<(), LogError> {
         let active = self.active();
         let position = active.file.append(bytes).map_err(|error| LogError::io("append to", active.path("log"), error));
         let position = position.inspect_err(|error| self.durability.fail(error, end))?;
         assert_eq!(position, active.size, "{} ends with its last batch", active.path("log"));
+        self.active_mut().verified.on_append(position, runtime::time::now().as_millis());
         Ok(())
     }
 

@@ -16,11 +16,12 @@ use crate::{
     durability::{SyncPlan, SyncTask},
     error::{AppendError, LogError},
     event::LogEvent,
-    recovery,
+    markers::Marker,
     segment::{INDEX_SUFFIXES, Segment, suffixes},
 };
 use protocol::{
     ids::{Offset, WallMillis},
+    internal::CompactionState,
     record_batch::{BatchHeader, validate_replicated},
 };
 use std::{
@@ -37,24 +38,38 @@ impl Log {
 
     /// Restores the first dirty offset of a newly opened log from the cleaner checkpoint.
     pub fn set_first_dirty_offset(&mut self, checkpointed: Offset) {
-        self.first_dirty_offset = checkpointed;
+        // The cleaner never reaches the active segment, so a higher offset is that of a log that this one has replaced.
+        self.first_dirty_offset = if checkpointed <= self.active().base_offset { checkpointed } else { Offset::ZERO };
     }
 
-    /// Whether [`Self::mark_compactable`] was ever called on this log.
-    pub fn was_compactable(&self) -> bool {
-        self.was_compactable
+    /// Returns what compaction has removed from this log, or from those that it has copied from.
+    pub fn compaction_state(&self) -> CompactionState {
+        self.compaction
     }
 
-    /// Records in a marker file that the topic is compacted, so that this is still known after `cleanup.policy` has
-    /// changed. An I/O error does not take the log offline: it only loses the marker at the next start.
-    pub fn mark_compactable(&mut self) {
-        if std::mem::replace(&mut self.was_compactable, true) {
-            return;
+    /// Records the state that the log has once it appends records of another one. Await the task before that append.
+    ///
+    /// # Errors
+    /// On an I/O error, which takes the log offline.
+    pub fn set_compaction_state(&mut self, state: CompactionState) -> Result<SyncTask, LogError> {
+        if state == self.compaction {
+            return Ok(SyncTask::done());
         }
-        match recovery::set_marker(&self.disk, &self.directory, recovery::COMPACTABLE_MARKER, true) {
-            Ok(()) => self.durability.dir_changed(),
-            Err(error) => tracing::warn!(%error, "cannot record that the topic is compacted"),
+        self.allow_gaps()?;
+        self.store_compaction_state(state)?;
+        self.durability.block_until_dir_synced(None);
+        Ok(self.durability.task(SyncPlan { dir: true, ..SyncPlan::default() }))
+    }
+
+    pub(super) fn store_compaction_state(&mut self, state: CompactionState) -> Result<(), LogError> {
+        if state != self.compaction {
+            self.check_online()?;
+            let old = Marker::Compaction(self.compaction);
+            self.offline_on_error(Marker::Compaction(state).replace(old, &self.disk, &self.directory))?;
+            self.durability.dir_changed();
+            self.compaction = state;
         }
+        Ok(())
     }
 
     /// Whether the log may have offset gaps between batches.
@@ -72,7 +87,7 @@ impl Log {
         if self.gaps {
             return Ok(());
         }
-        let marked = self.offline_on_error(recovery::mark_gaps(&self.disk, &self.directory))?;
+        let marked = self.offline_on_error(Marker::Compacted.create(&self.disk, &self.directory))?;
         self.durability.register_aux_file(Offset::ZERO, marked);
         self.durability.dir_changed();
         self.gaps = true;
@@ -104,10 +119,9 @@ impl Log {
         self.truncations.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Returns the current cleanable range, or `None` if the topic is not compacted or the log is offline. A log also
-    /// waits until its gaps are repaired or accepted: a marker that returns would apply to records that count as clean.
+    /// Returns the current cleanable range, or `None` if the topic is not compacted, or the log is offline or damaged.
     pub fn cleanable(&self, high_watermark: Offset, now: WallMillis) -> Option<CleanableRange> {
-        if !self.config.compacts || self.is_offline() || self.is_missing_records() {
+        if !self.config.compacts || self.is_offline() || self.is_damaged() {
             return None;
         }
         Some(policy::cleanable(&self.segment_infos(), &self.log_offsets(high_watermark), &self.config, now))
@@ -175,7 +189,6 @@ impl Log {
             cleanable,
             high_watermark,
             epochs: self.epochs.clone(),
-            gaps: self.gaps().to_vec(),
             filter,
             sources: self.segments.iter().map(source).collect(),
             snapshots: self.snapshots.range(..cleanable.first_uncleanable).copied().collect(),
@@ -218,7 +231,8 @@ impl Log {
     }
 
     fn swap(&mut self, range: Range<usize>, cleaned: CleanedSegment) -> Result<DeletedFiles, LogError> {
-        let CleanedSegment { mut segment, cleaned_to: to, batches, .. } = cleaned;
+        let CleanedSegment { mut segment, cleaned_to: to, batches, removed, .. } = cleaned;
+        self.store_compaction_state(self.compaction.joined(removed, runtime::rand::uuid().as_u64_pair().1))?;
         self.gaps = true;
         // Emit before the first rename, because the next start completes an interrupted swap.
         let (partition, from) = (self.partition, segment.base_offset);

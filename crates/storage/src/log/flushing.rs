@@ -2,7 +2,7 @@
 
 use super::Log;
 use crate::durability::{SyncPlan, SyncTask};
-use crate::{error::LogError, recovery};
+use crate::{error::LogError, markers::Marker};
 use protocol::ids::{Offset, WallMillis};
 
 impl Log {
@@ -21,7 +21,7 @@ impl Log {
         }
         let is_checkpoint_valid = self.durability.recovery_point() >= self.durability.recovery_point_max();
         if self.is_truncated && is_checkpoint_valid && !self.has_unsynced_truncation() {
-            match recovery::unmark_truncated(&self.disk, &self.directory) {
+            match Marker::Truncated.remove(&self.disk, &self.directory) {
                 Ok(()) => self.is_truncated = false,
                 Err(error) => {
                     tracing::warn!(%error, "failed to delete the truncation marker file: the next start rewrites the last segment")
@@ -48,8 +48,8 @@ impl Log {
         if self.is_truncated {
             return Ok(());
         }
-        match recovery::mark_truncated(&self.disk, &self.directory) {
-            Ok(()) => self.is_truncated = true,
+        match Marker::Truncated.create(&self.disk, &self.directory) {
+            Ok(_) => self.is_truncated = true,
             // Truncation must succeed on a full disk.
             Err(error) if error.is_disk_full() => tracing::warn!(%error, "failed to create the truncation marker file"),
             Err(error) => return Err(error),

@@ -2,7 +2,7 @@
 //!
 //! Verification covers each batch's CRC. The fields outside the CRC, the base offset and the leader epoch, are checked
 //! against the neighbouring batches, the gap index and the leader epoch cache. Data that this process wrote recently is
-//! not verified. Kafka sends what it reads, and leaves the check to the receiver. `broker/src/partition/failure.rs`
+//! not verified. Kafka sends what it reads, and leaves the check to the receiver. `docs/repair.md`
 //! describes how the broker handles corruption.
 
 use super::Log;
@@ -45,7 +45,7 @@ pub struct LogSlice {
 struct SliceMetadata {
     /// The path of the segment's files without the suffix.
     stem: Arc<str>,
-    /// The segment's size and end offset.
+    /// The end of the segment, or the start of its next damaged range.
     end: BatchBoundary,
     /// The leader epochs in which the batches were written.
     epochs: Vec<EpochEntry>,
@@ -220,13 +220,37 @@ impl Log {
     /// reader always makes progress.
     ///
     /// # Errors
-    /// `OutOfRange` if `from` is below the log start offset or above the log end offset, or an I/O error.
+    /// `OutOfRange` if `from` is below the log start offset or above the log end offset, `Corrupt` if it is
+    /// damaged, or an I/O error.
     pub fn read(
         &self,
         from: Offset,
         bound: Offset,
         max_bytes: usize,
         at_least_one: bool,
+    ) -> Result<LogSlice, ReadError> {
+        let is_verified = |segment: &Segment, slice: &FileSlice| {
+            let is_recent = segment.verified.covers(slice.position, runtime::time::now().as_millis());
+            if is_recent && !slice.seems_cached() {
+                segment.verified.on_evicted();
+                return false;
+            }
+            is_recent
+        };
+        let read = self.read_slice(from..bound, max_bytes, at_least_one, is_verified);
+        // A miss of the page cache is an I/O error too, after which the caller loads the bytes.
+        if let Err(ReadError::Log(_)) = read {
+            self.segment_for(from).verified.on_evicted();
+        }
+        read
+    }
+
+    pub(super) fn read_slice(
+        &self,
+        Range { start: from, end: bound }: Range<Offset>,
+        max_bytes: usize,
+        at_least_one: bool,
+        is_verified: impl FnOnce(&Segment, &FileSlice) -> bool,
     ) -> Result<LogSlice, ReadError> {
         let log_end_offset = self.log_end_offset();
         if from < self.log_start_offset || from > log_end_offset {
@@ -241,8 +265,9 @@ impl Log {
             return Ok(empty(segment, from));
         }
         let Some((segment, start, before)) = self.first_batch(from)? else { return Ok(empty(segment, from)) };
-        let (stop, stop_offset) = if bound >= segment.end_offset {
-            (segment.size, segment.end_offset)
+        let intact = segment.intact_end(start.position);
+        let (stop, stop_offset) = if bound >= intact.offset {
+            (intact.position, intact.offset)
         } else {
             segment
                 .find(bound)?
@@ -266,7 +291,7 @@ impl Log {
         let next_offset = next_offset.min(bound);
         let slice = FileSlice { file: segment.file.clone(), position: start.position, length: end - start.position };
         let base_offset = start.base_offset;
-        let is_recent = before.is_none() && segment.is_recently_written(start.position);
+        let is_recent = before.is_none() && is_verified(segment, &slice);
         let expected =
             (!is_recent).then(|| self.expected(segment, base_offset..next_offset, start.position..end, before));
         Ok(LogSlice { slice, base_offset, next_offset, ends_segment: end == segment.size, expected })
@@ -299,7 +324,7 @@ impl Log {
         let first = entries.partition_point(|entry| entry.start_offset <= offsets.start).saturating_sub(1);
         let after = entries.partition_point(|entry| entry.start_offset < offsets.end);
         let epochs = entries[first.min(after)..after].to_vec();
-        let end = BatchBoundary { position: segment.size, offset: segment.end_offset };
+        let end = segment.intact_end(positions.start);
         Box::new(SliceMetadata {
             stem: segment.stem().clone(),
             end,
@@ -322,6 +347,7 @@ impl Log {
         let at = self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
         let mut before = None;
         for segment in &self.segments[at..] {
+            segment.check_intact(offset.max(segment.base_offset))?;
             let found = segment.look_up(offset.max(segment.base_offset))?;
             let previous_batch = |span: BatchSpan| PreviousBatch {
                 stem: segment.stem().clone(),

@@ -9,7 +9,7 @@ use super::{Log, read};
 use crate::{
     error::LogError,
     gap_index::GapIndex,
-    segment::{HeaderIterator, Segment, corrupt},
+    segment::{Damage, HeaderIterator, Segment, corrupt},
 };
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
@@ -49,6 +49,8 @@ pub struct TimestampLookup {
     segments: Vec<SegmentView>,
     log_start_offset: Offset,
     bound: Offset,
+    /// The damaged offsets of the log.
+    damage: Vec<Range<Offset>>,
     undecodable_logged: Arc<AtomicI64>,
 }
 
@@ -73,11 +75,12 @@ struct SegmentView {
     offsets: Range<Offset>,
     largest: WallMillis,
     gap_index: GapIndex,
+    damage: Vec<Damage>,
 }
 
 impl SegmentView {
     fn headers(&self, position: u64) -> HeaderIterator {
-        HeaderIterator::new(self.file.clone(), self.stem.clone(), position, self.size)
+        HeaderIterator::new(self.file.clone(), self.stem.clone(), position, self.size).skipping(&self.damage)
     }
 }
 
@@ -122,6 +125,7 @@ impl Log {
             offsets: segment.base_offset..segment.end_offset,
             largest: segment.largest.timestamp,
             gap_index: segment.gap_index.clone(),
+            damage: segment.damage.clone(),
         };
         TimestampLookup {
             target,
@@ -130,6 +134,7 @@ impl Log {
             segments: segments.iter().map(view).collect(),
             log_start_offset: self.log_start_offset,
             bound,
+            damage: self.damage(),
             undecodable_logged: self.undecodable_logged.clone(),
         }
     }
@@ -161,6 +166,14 @@ impl TimestampLookup {
             }
             (found, _) => found?,
         };
+        if let ControlFlow::Break(found) = found
+            && let Some(damage) =
+                self.damage.iter().find(|damage| damage.end == found.map_or(self.bound, |it| it.offset))
+        {
+            let reason =
+                format!("the record with this timestamp may be among the damaged ones from offset {}", damage.start);
+            return Err(LogError::Malformed { path: "the log".to_owned(), reason });
+        }
         Ok(found.map_break(|found| found.filter(|found| found.offset < self.bound)).map_continue(|()| self))
     }
 

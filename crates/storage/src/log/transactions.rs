@@ -25,8 +25,9 @@ impl Log {
     /// ends at or below the last stable offset. May read index files of closed segments.
     ///
     /// # Errors
-    /// `CorruptTransactionIndex` if an index file has changed since the log was opened, or an I/O error.
+    /// `CorruptTransactionIndex` if an index file has changed since the log was opened, `ReadOnly`, or an I/O error.
     pub fn aborted_transactions(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, LogError> {
+        self.check_not_read_only()?;
         let mut found = Vec::new();
         for segment in self.segments_with_aborts_from(offsets.start) {
             if segment.transaction_index.collect(segment.stem(), &offsets, &mut found)?.is_break() {

@@ -10,7 +10,7 @@ use crate::{
     event::LogEvent,
     producer_state::ProducerState,
     recovery,
-    segment::{Segment, stem, suffixes},
+    segment::{Segment, corrupt, stem, suffixes},
     stray::StrayCopy,
 };
 use protocol::ids::{Offset, WallMillis};
@@ -20,6 +20,9 @@ impl Log {
     /// Removes every batch that contains `offset` or a later one, and the leader epochs that start in that range. An
     /// epoch that starts at the log end offset is removed even if no batch is, because a leader may have assigned it
     /// without appending. The producer state is rebuilt as of the new log end offset.
+    ///
+    /// If damage is in the way, the log becomes read-only. It may then keep the bytes of the removed batches until it is
+    /// rebuilt, and a restart restores them.
     ///
     /// Await the task before the next append: if segments were deleted, appends are rejected until the deletion is
     /// durable.
@@ -32,7 +35,7 @@ impl Log {
         let from = self.log_end_offset();
         if offset >= from {
             if self.epochs.truncate_from_end(from) {
-                self.durability.set_epochs(&self.epochs);
+                self.store_epochs();
                 self.emit_epochs();
             }
             return Ok(SyncTask::done());
@@ -44,22 +47,22 @@ impl Log {
         self.unconfirmed_batch = None;
         let mut truncated = self.segments.iter().filter(|segment| segment.end_offset > offset);
         let removes_markers = truncated.any(|segment| segment.transaction_index.has_markers());
-        let truncation = self.truncate_segments(offset);
+        // Without the marker, recovery would take what the recovery point and the snapshots still cover for damage.
+        let marked = self.mark_truncated();
+        let truncation = marked.and_then(|()| self.truncate_segments(offset));
         let (truncation, removed) = self.offline_on_error(truncation)?;
         let to = self.log_end_offset();
         if self.epochs.truncate_from_end(runtime::mutated!("epochs-kept-on-truncation", to, Offset(i64::MAX))) {
-            self.durability.set_epochs(&self.epochs);
+            self.store_epochs();
         }
         self.log_start_offset = self.log_start_offset.min(to);
         // The new file length is not durable until the next fsync, so a crash may restore the truncated bytes. Until
         // then recovery must scan the whole segment, and the segment must not roll.
         self.durability.truncated(self.active().base_offset.min(to));
         self.truncated_segment = Some(self.active().base_offset.min(to));
-        let marked = self.mark_truncated();
-        self.offline_on_error(marked)?;
-        let rebuilt = self.rebuild_transaction_indexes(now).and_then(|()| self.rebuild_producers(now, removes_markers));
-        let removed = self.offline_on_error(rebuilt)? || removed;
-        // The file is truncated only after this deletion, and any earlier one, is durable.
+        let rebuilt = self.rebuild_producers(now, removes_markers);
+        let removed = self.offline_on_error(rebuilt)? || removed || to < self.durability.recovery_point_max();
+        // The file is truncated only after these changes of the directory, and any earlier ones, are durable.
         if removed || self.durability.check_no_sync_pending().is_err() {
             self.durability.block_until_dir_synced(truncation);
         } else if let Some((file, length)) = truncation {
@@ -84,23 +87,33 @@ impl Log {
         for segment in removed.iter().rev() {
             self.remove_files_of(segment)?;
         }
+        let (size, was_closed) = (self.active().size, !removed.is_empty());
+        match self.truncate_active(offset, was_closed) {
+            Err(error) if error.is_corruption() => {
+                tracing::error!(directory = self.directory, %error, "log truncation found damage");
+                let active = self.active_mut();
+                (active.size, active.end_offset) = (size, offset);
+                self.make_read_only().map(|()| (None, true))
+            }
+            truncation => Ok((truncation?, was_closed)),
+        }
+    }
+
+    /// Truncates the last segment in memory, and returns its file with the new length.
+    fn truncate_active(&mut self, offset: Offset, was_closed: bool) -> Result<Option<(File, u64)>, LogError> {
+        self.check_not_read_only()?;
+        if let Some(damage) = self.active().damage.first() {
+            return Err(corrupt(self.active().stem(), damage.positions.start, "the segment is damaged"));
+        }
         let (disk, interval_bytes, gaps) = (self.disk.clone(), self.config.index_interval_bytes, self.gaps);
         let active = self.active_mut();
-        if !removed.is_empty() && !active.load_indexes(&disk, gaps)? {
+        if was_closed && !active.load_indexes(&disk, gaps)? {
             active.size = active.file.len().map_err(|error| LogError::io("measure", active.path("log"), error))?;
             active.rebuild_indexes(interval_bytes)?;
         }
         let truncation = active.truncate(offset)?.map(|length| (active.file.clone(), length));
         active.load_transaction_index()?;
-        Ok((truncation, !removed.is_empty()))
-    }
-
-    /// Marks the log as corrupt, so that the next start validates all of it.
-    ///
-    /// # Errors
-    /// On an I/O error.
-    pub fn mark_corrupt(&self) -> Result<(), LogError> {
-        recovery::mark_corrupt(&self.disk, &self.directory)
+        Ok(truncation)
     }
 
     /// Returns the base offset and the file of the segment that contains `offset`, and the base offset of the next
@@ -167,11 +180,11 @@ impl Log {
                 return Err(error);
             }
         }
-        self.log_start_offset = offset;
+        (self.log_start_offset, self.is_read_only) = (offset, false);
         self.epochs.clear();
         self.unconfirmed_batch = None;
         self.producers = ProducerState::new(offset);
-        self.durability.set_epochs(&self.epochs);
+        self.store_epochs();
         self.durability.truncated_fully(offset);
         self.durability.block_until_dir_synced(None);
         self.truncated_segment = None;
@@ -213,10 +226,11 @@ impl Log {
         offset: Offset,
         now: WallMillis,
     ) -> Result<Segment, LogError> {
+        // A snapshot above the end of the log would show that records are lost.
+        self.remove_snapshots(|_| true)?;
         for segment in old_segments.iter().rev() {
             self.remove_files_of(segment)?;
         }
-        self.remove_snapshots(|_| true)?;
         Segment::open(&self.disk, &self.directory, offset, OpenMode::CreateNew, now)
     }
 
@@ -236,7 +250,7 @@ impl Log {
         }
         self.log_start_offset = offset;
         if self.epochs.truncate_from_start(offset) {
-            self.durability.set_epochs(&self.epochs);
+            self.store_epochs();
         }
         self.producers.remove_transactions_below(offset);
         let partition = self.partition;
@@ -280,19 +294,27 @@ impl Log {
         Ok(!deleted.is_empty())
     }
 
-    /// Rebuilds the producer state as of the log end offset, from the latest snapshot at or below it and the batches
-    /// that follow. Returns whether snapshots were deleted.
+    /// Rebuilds the transaction index and the producer state as of the log end offset, from the latest snapshot at or below
+    /// it and the batches that follow. Returns whether the directory has changed.
     fn rebuild_producers(&mut self, now: WallMillis, removed_markers: bool) -> Result<bool, LogError> {
         let end = self.log_end_offset();
         let removed = self.remove_snapshots(|offset| offset > end)?;
         self.durability.drop_aux_files_above(end);
         // If the log had no producers before the truncation, it has none afterwards, unless removing a marker has
         // reopened the transaction of one that had expired.
-        if self.producers.is_empty() && !removed_markers {
-            self.producers = ProducerState::new(end);
-            return Ok(removed);
+        let has_none = self.producers.is_empty() && !removed_markers;
+        let indexed = self.check_not_read_only().and_then(|()| self.rebuild_transaction_indexes(now));
+        let load =
+            |()| if has_none { Ok(ProducerState::new(end)) } else { recovery::load_producers(self, now, |_| Ok(())) };
+        match indexed.and_then(load) {
+            Err(error) if error.is_corruption() => {
+                self.producers = self.producers.below(end);
+                self.make_read_only().map(|()| true)
+            }
+            producers => {
+                self.producers = producers?;
+                Ok(removed)
+            }
         }
-        self.producers = recovery::load_producers(self, now, |_| Ok(()))?;
-        Ok(removed)
     }
 }

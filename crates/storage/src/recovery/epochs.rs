@@ -7,13 +7,13 @@ use protocol::{ids::Offset, record_batch::BatchHeader};
 /// Assigns the epochs that start in the offset gap between `from` and this batch. The gap may have held the first batch
 /// of an epoch, so the checkpoint's start offset is used unless a batch contradicts it. Too high a start offset would
 /// let a follower keep records that it must truncate. Therefore, without a checkpoint entry, the batch's epoch starts
-/// at the start of the gap if the records were lost (`is_lost`), but not if they were compacted.
+/// at the start of the gap if the records are damaged (`is_damaged`), but not if they were compacted.
 pub(super) fn assign_epochs_in_gap(
     epochs: &mut LeaderEpochs,
     stored: Option<&LeaderEpochs>,
     from: Offset,
     header: &BatchHeader,
-    is_lost: bool,
+    is_damaged: bool,
 ) {
     if from >= header.base_offset {
         return;
@@ -22,7 +22,7 @@ pub(super) fn assign_epochs_in_gap(
     // since, and a leader that reported one of them would let a follower keep that epoch's uncommitted records.
     let has_epoch =
         |stored: &LeaderEpochs| stored.entries().iter().any(|entry| entry.leader_epoch == header.leader_epoch);
-    let stored = stored.filter(|stored| is_lost || has_epoch(stored));
+    let stored = stored.filter(|stored| is_damaged || has_epoch(stored));
     let within = stored.into_iter().flat_map(LeaderEpochs::entries).filter(|entry| {
         from <= entry.start_offset
             && entry.start_offset <= header.base_offset
@@ -33,7 +33,7 @@ pub(super) fn assign_epochs_in_gap(
             epochs.assign(entry.leader_epoch, entry.start_offset);
         }
     }
-    if is_lost
+    if is_damaged
         && header.leader_epoch.0 >= 0
         && epochs.latest().is_none_or(|latest| header.leader_epoch > latest.leader_epoch)
     {

@@ -1,116 +1,20 @@
-//! Marker files, and the cleanup of temporary files that an interrupted operation left in a partition directory.
+//! The cleanup of temporary files that an interrupted operation left in a partition directory.
 //!
 //! A `.cleaned` file is incomplete and a `.deleted` file awaits deletion; both are removed. A `.swap` segment is
 //! complete and replaces the segments whose offsets it covers (`LogLoader.removeTempFilesAndCollectSwapFiles`): they
 //! are deleted, and it is renamed. Its `.log` file is renamed last, so an interrupted swap can be repeated.
-//!
-//! The marker files are:
-//!
-//! - `compactable`: the topic is or was compacted.
-//! - `compacted`: the log may have offset gaps.
-//! - `damaged`: the running broker detected corruption, so the next start validates the whole log.
-//! - `placeholder`: the log was created in place of one in a missing log directory, and has had no leader since.
-//! - `repairing`: the log is a partial copy of a compacted log, and has not caught up with a leader yet.
-//! - `….origin`: that copy started empty, and the name says where its records came from.
-//! - `unrecovered`: the log still needs recovery, even after a clean shutdown.
-//! - `truncated`: the last segment's new length may not be durable.
 
 use super::{LogLoader, parse_offset, remove_if_present};
 use crate::{
     cleaner::SWAP_SUFFIX,
     error::LogError,
-    log::{CopyOrigin, Gap},
+    markers::Marker,
     segment::{HeaderIterator, INDEX_SUFFIXES, stem, suffixes},
     transaction_index::{TXN_CHECKSUM, TXN_INDEX},
 };
 use protocol::ids::Offset;
-use runtime::disk::{Disk, File, OpenMode};
+use runtime::disk::OpenMode;
 use std::ops::Range;
-
-/// Marker file: the log may have offset gaps between batches, regardless of the topic configuration, which is not yet
-/// available during recovery.
-const COMPACTED_MARKER: &str = "compacted";
-
-/// Marker file: corruption was detected in the log, so the next startup validates all segments.
-const CORRUPT_MARKER: &str = "damaged";
-
-/// Marker file: the log was not recovered after a crash, so a later clean shutdown does not apply to it.
-const UNRECOVERED_MARKER: &str = "unrecovered";
-
-/// Marks a log as not recovered after a crash. Until it is recovered, a clean shutdown does not apply to it.
-///
-/// # Errors
-/// On an I/O error.
-pub fn mark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    create_marker(disk, directory, UNRECOVERED_MARKER).map(drop)
-}
-
-/// Whether the log was marked as unrecovered and has not been opened since.
-pub fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
-    disk.exists(&format!("{directory}/{UNRECOVERED_MARKER}"))
-}
-
-/// Removes the [`UNRECOVERED_MARKER`] file.
-pub(super) fn unmark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    remove_if_present(disk, &format!("{directory}/{UNRECOVERED_MARKER}"))
-}
-
-/// Marker file: the log was truncated. The last segment's new length may not be durable, and the checkpointed recovery
-/// point may not cover later writes to that segment.
-const TRUNCATED_MARKER: &str = "truncated";
-
-/// Creates the [`TRUNCATED_MARKER`] file. It needs no fsync: after a power loss, all readable data is durable.
-pub(crate) fn mark_truncated(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    create_marker(disk, directory, TRUNCATED_MARKER).map(drop)
-}
-
-/// Removes the [`TRUNCATED_MARKER`] file.
-pub(crate) fn unmark_truncated(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    remove_if_present(disk, &format!("{directory}/{TRUNCATED_MARKER}"))
-}
-
-/// Marks the log in `directory` as corrupt, so that the next start validates all of it.
-///
-/// # Errors
-/// On an I/O error.
-pub fn mark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    create_marker(disk, directory, CORRUPT_MARKER).map(drop)
-}
-
-/// Removes the [`CORRUPT_MARKER`] file.
-pub(super) fn unmark_corrupt(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    remove_if_present(disk, &format!("{directory}/{CORRUPT_MARKER}"))
-}
-
-/// Marker file: the log is a partial copy of a compacted log, and has not caught up with a leader yet.
-pub(crate) const REPAIRING_MARKER: &str = "repairing";
-
-/// Marker file: the topic is or was compacted, so another replica may be even if this one is not.
-pub(crate) const COMPACTABLE_MARKER: &str = "compactable";
-
-/// Marker file: the log was created in place of one in a missing log directory, and has had no leader since.
-pub(crate) const PLACEHOLDER_MARKER: &str = "placeholder";
-
-/// Creates or removes a marker file.
-pub(crate) fn set_marker(disk: &Disk, directory: &str, name: &str, is_set: bool) -> Result<(), LogError> {
-    match is_set {
-        true => create_marker(disk, directory, name).map(drop),
-        false => remove_if_present(disk, &format!("{directory}/{name}")),
-    }
-}
-
-/// The contents of the [`COMPACTED_MARKER`] file if Kafka compacted the log.
-pub(super) const COMPACTED_BY_KAFKA: &[u8] = b"kafka";
-
-/// Creates the [`COMPACTED_MARKER`] file and returns it for the caller to fsync.
-pub(crate) fn mark_gaps(disk: &Disk, directory: &str) -> Result<File, LogError> {
-    create_marker(disk, directory, COMPACTED_MARKER)
-}
-
-fn create_marker(disk: &Disk, directory: &str, name: &str) -> Result<File, LogError> {
-    let path = format!("{directory}/{name}");
-    disk.open(&path, OpenMode::Create).map_err(|error| LogError::io("create", path, error))
-}
 
 #[derive(Default)]
 struct FileListing {
@@ -152,8 +56,8 @@ impl LogLoader {
         listing.swaps = entries.iter().filter_map(|entry| parse_swap(&entry.name)).collect();
         self.snapshots.clear();
         self.transaction_indexes.clear();
-        self.missing = entries.iter().filter_map(|entry| Gap::parse(&entry.name)).collect();
-        self.origin = entries.iter().find_map(|entry| CopyOrigin::parse(&entry.name));
+        self.markers = entries.iter().filter_map(|entry| Marker::parse(&entry.name)).collect();
+        self.gaps |= self.has(Marker::Compacted);
         for entry in entries.into_iter().filter(|entry| !entry.is_directory) {
             let path = format!("{}/{}", self.directory, entry.name);
             let (name, suffix) = entry.name.rsplit_once('.').unwrap_or((&entry.name, ""));
@@ -172,17 +76,11 @@ impl LogLoader {
                     remove_if_present(&self.disk, &path)?;
                     self.dir_changed = true;
                 }
-                ("", _) if entry.name == COMPACTED_MARKER => {
-                    (self.gaps, self.gaps_are_marked) = (true, true);
-                    self.compacted_by_kafka =
-                        self.disk.read(&path).is_ok_and(|contents| contents == COMPACTED_BY_KAFKA);
+                ("missing", _) => {
+                    let reason =
+                        "an earlier version has removed damaged records here; delete this file to do without them";
+                    return Err(LogError::Malformed { path, reason: reason.to_owned() });
                 }
-                ("", _) if entry.name == CORRUPT_MARKER => self.is_corrupt = true,
-                ("", _) if entry.name == COMPACTABLE_MARKER => self.was_compactable = true,
-                ("", _) if entry.name == REPAIRING_MARKER => self.is_repairing = true,
-                ("", _) if entry.name == PLACEHOLDER_MARKER => self.is_placeholder = true,
-                ("", _) if entry.name == UNRECOVERED_MARKER => self.is_unrecovered = true,
-                ("", _) if entry.name == TRUNCATED_MARKER => self.is_truncated = true,
                 _ => {}
             }
         }
@@ -208,7 +106,8 @@ impl LogLoader {
         }
         tracing::info!(path = swap_path, "completing interrupted swap of a compacted segment");
         // Kafka's cleaner may drop the last batches, so that nothing confirms the end. gregor's marks the log first.
-        let is_from_kafka = |end: &Offset| !self.gaps_are_marked && bases.last().is_some_and(|active| end <= active);
+        let is_from_kafka =
+            |end: &Offset| !self.has(Marker::Compacted) && bases.last().is_some_and(|active| end <= active);
         let end = end.or(stored_end.filter(is_from_kafka)).unwrap_or(base).max(base.plus(1));
         for replaced in bases.iter().filter(|replaced| base <= **replaced && **replaced < end) {
             let is_first = *replaced == base;
@@ -235,7 +134,7 @@ impl LogLoader {
     /// verified: the log continues there, or the last replaced segment ends there. Kafka leaves gaps between segments.
     fn confirms_swap(&self, offsets: Range<Offset>, listing: &FileListing) -> Result<bool, LogError> {
         let (FileListing { bases, swaps, .. }, end) = (listing, offsets.end);
-        if bases.contains(&end) || swaps.contains(&end) || self.missing.iter().any(|gap| gap.from == end) {
+        if bases.contains(&end) || swaps.contains(&end) {
             return Ok(true);
         }
         // The active segment is never replaced.

@@ -49,3 +49,9 @@ pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<To
         directory::parse_name(directory).ok_or_else(|| malformed("the directory name must be <topic>-<partition>"))?;
     Ok(TopicPartition { topic_id: runtime::mutated!("topic-id-lost-on-restart", topic_id, TopicId::ZERO), partition })
 }
+
+/// Returns whether Apache Kafka created the directory, whose `partition.metadata` then has no checksum.
+pub(super) fn is_from_kafka(disk: &Disk, directory: &str) -> bool {
+    disk.read(&format!("{directory}/{PARTITION_METADATA}"))
+        .is_ok_and(|bytes| String::from_utf8_lossy(&bytes).lines().count() == 2)
+}

@@ -70,7 +70,20 @@ pub(crate) fn load_producers(
 }
 
 /// Applies the batches of `segment` that `producers` does not reflect yet, and reports each aborted transaction.
+/// Fails if one of them is damaged.
 pub(super) fn replay(
+    segment: &Segment,
+    producers: &mut ProducerState,
+    on_aborted: impl FnMut(AbortedTransaction),
+) -> Result<(), LogError> {
+    segment
+        .damage
+        .iter()
+        .try_for_each(|damage| segment.check_intact(damage.offsets.start.max(producers.end_offset())))?;
+    replay_intact(segment, producers, on_aborted)
+}
+
+fn replay_intact(
     segment: &Segment,
     producers: &mut ProducerState,
     mut on_aborted: impl FnMut(AbortedTransaction),
@@ -108,21 +121,17 @@ impl Log {
         Ok(())
     }
 
-    /// Deletes the snapshots that include writes which a power loss may have taken before they were acknowledged: those
-    /// in a gap above the recovery point. The retry of such a batch must not count as a duplicate. The coordinator sends
-    /// such a marker again, and its transaction must stay open until then, or aborted records would become visible.
-    ///
-    /// Corruption looks the same there. A transaction whose marker is corrupt then hangs, which an operator can see.
-    ///
-    /// The records below `start` were committed, and only a snapshot has their state, so a gap there does not count.
-    pub(super) fn remove_snapshots_after_lost_write(
-        &mut self,
-        start: Offset,
-        recovery_point: Offset,
-    ) -> Result<(), LogError> {
-        let lost = self.unaccepted_gaps().filter(|gap| gap.to > recovery_point.max(start));
-        let first_lost = lost.map(|gap| gap.from.max(start)).min();
-        self.remove_snapshots(|offset| first_lost.is_some_and(|first_lost| offset > first_lost)).map(drop)
+    /// Loads as much of the producer state of a read-only log as its rebuilt copy needs: that of the deleted batches.
+    pub(super) fn restore_deleted_producers(&mut self, now: WallMillis) -> Result<(), LogError> {
+        let end = self.log_end_offset();
+        self.remove_snapshots(|offset| offset > end)?;
+        self.producers =
+            latest_snapshot(self, Offset::ZERO..=end, now)?.unwrap_or_else(|| ProducerState::new(Offset::ZERO));
+        for segment in &self.segments {
+            replay_intact(segment, &mut self.producers, |_| {})?;
+        }
+        self.producers.advance_to(end);
+        Ok(())
     }
 
     /// Loads the producer state of a newly opened log and deletes obsolete snapshots: those above the log end offset,

@@ -1,6 +1,6 @@
 //! The scan of a segment file's batch headers, which skips the records.
 
-use super::corrupt;
+use super::{Damage, corrupt};
 use crate::error::LogError;
 use protocol::record_batch::{BatchHeader, HEADER_BYTES};
 use runtime::disk::File;
@@ -18,12 +18,27 @@ pub(crate) struct HeaderIterator {
     buffer: [u8; HEADER_BUFFER_BYTES],
     buffered_at: u64,
     buffered: usize,
+    damage: Vec<Damage>,
 }
 
 impl HeaderIterator {
     /// Creates an iterator over the batches of `file` between two positions.
     pub fn new(file: File, stem: Arc<str>, position: u64, end: u64) -> Self {
-        Self { file, stem, position, end, buffer: [0; HEADER_BUFFER_BYTES], buffered_at: 0, buffered: 0 }
+        Self {
+            file,
+            stem,
+            position,
+            end,
+            buffer: [0; HEADER_BUFFER_BYTES],
+            buffered_at: 0,
+            buffered: 0,
+            damage: Vec::new(),
+        }
+    }
+
+    /// Makes the iterator skip the damaged ranges of its segment.
+    pub fn skipping(self, damage: &[Damage]) -> Self {
+        Self { damage: damage.to_vec(), ..self }
     }
 
     /// Returns the next batch's header and position, or `None` at the end.
@@ -31,7 +46,8 @@ impl HeaderIterator {
     /// # Errors
     /// `Corrupt` if the header is invalid or the batch is incomplete.
     pub fn next(&mut self) -> Result<Option<(BatchHeader, u64)>, LogError> {
-        let position = self.position;
+        let damage = self.damage.iter().find(|damage| damage.positions.contains(&self.position));
+        let position = damage.map_or(self.position, |damage| damage.positions.end);
         if position >= self.end {
             return Ok(None);
         }

@@ -31,6 +31,7 @@ impl Segment {
         let path = self.path(GAP_INDEX) + suffix;
         let stored_gaps = self.gap_index.store(disk, &path)?;
         self.recent = VecDeque::new();
+        self.verified.on_evicted();
         Ok([stored, stored_times].into_iter().chain(stored_gaps).chain(stored_transactions).collect())
     }
 

@@ -116,6 +116,7 @@ const SENDERS: &[(ApiKey, Sender)] = &[
     (api::REPLICA_LOG_INFO, NodesIf(BROKERS, |scenario| scenario.budget() == scenario::Budget::Beyond)),
     (api::PRODUCER_SNAPSHOT, NodesIf(BROKERS, deletes_records)),
     (api::BROKER_AUTHENTICATE, Nodes(BROKERS)),
+    (api::REPLICA_READ, Nodes(BROKERS)),
 ];
 
 fn is_consumer_protocol(workload: &Workload) -> bool {

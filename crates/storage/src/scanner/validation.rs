@@ -1,13 +1,13 @@
-//! Pure. Batch validation during log recovery: offsets, leader epoch and CRC.
+//! Pure. The rules for a batch's base offset and leader epoch, which its CRC does not cover.
 
 use protocol::{
     ids::{LeaderEpoch, Offset},
-    record_batch::{BatchHeader, check_crc},
+    record_batch::BatchHeader,
 };
 
 /// The constraints that the next batch of a segment must satisfy.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct BatchConstraints {
+pub(crate) struct BatchConstraints {
     /// The offset after the previous batch.
     pub offset: Offset,
     /// The segment's base offset.
@@ -20,18 +20,11 @@ pub(super) struct BatchConstraints {
     pub allow_gaps: bool,
 }
 
-/// Validates a batch's header and CRC. Returns the header, or the reason why the batch is invalid.
-///
-/// The CRC does not cover the base offset. If gaps are allowed, only the next segment, the gap index and
-/// [`super::cross_checks`] can reveal a corrupt base offset.
-pub(super) fn validate_batch(
-    header: &BatchHeader,
-    batch: &[u8],
-    expected: &BatchConstraints,
-) -> Result<BatchHeader, String> {
-    validate_header(header, expected)?;
-    check_crc(header, batch).map_err(|error| error.to_string())?;
-    Ok(*header)
+impl BatchConstraints {
+    /// Returns the constraints on the first batch of the segment at `base`, which the one at `next` follows.
+    pub fn at_start(base: Offset, next: Option<Offset>, allow_gaps: bool) -> Self {
+        Self { offset: base, first: base, next, last_epoch: None, allow_gaps }
+    }
 }
 
 /// Checks a batch's offsets and leader epoch against `expected`, without verifying its CRC.
@@ -57,4 +50,13 @@ pub(super) fn validate_header(header: &BatchHeader, expected: &BatchConstraints)
         return Err(format!("leader epoch {} is lower than the previous epoch {last}", header.leader_epoch));
     }
     Ok(())
+}
+
+/// Returns whether one flipped bit, in the stored CRC or in the `size` bytes that it covers, explains why it differs
+/// from the `computed` one. A CRC is linear, so the difference depends only on the position of that bit.
+pub(super) fn is_one_bit_off(stored: u32, computed: u32, size: u64) -> bool {
+    const CRC32C_POLYNOMIAL: u32 = 0x82f6_3b78;
+    let one_bit_earlier = |difference: &u32| Some((difference >> 1) ^ ((difference & 1) * CRC32C_POLYNOMIAL));
+    let mut differences = std::iter::successors(Some(1 << 31), one_bit_earlier).take(32 + 8 * size as usize);
+    differences.any(|difference| difference == stored ^ computed)
 }

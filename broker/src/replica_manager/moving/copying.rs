@@ -1,0 +1,174 @@
+//! Fills a future log with verified batches: those of the replica's own log, and where that is damaged or outdated,
+//! those of other replicas. [`super::plan`] chooses the sources.
+
+use super::plan::{CopyPlan, CopyPosition, Source, Step};
+use super::{MoveError, MoveProgress, POLL_INTERVAL};
+use crate::partition::Partition;
+use crate::partition::context::monotonic_now;
+use crate::partition::moving::MoveSource;
+use crate::partition::repair::Repair;
+use crate::replica_manager::{ReplicaManager, peers::Peers, repairs::RETRY_BACKOFF};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset};
+use protocol::internal::{CompactionState, LogDescription, RepairStatus};
+use protocol::record_batch::BatchHeader;
+use runtime::{mutated, rand, sometimes, time};
+use std::ops::Range;
+use storage::{Log, directory, log::hole_batch};
+
+/// The maximum number of bytes that are left to copy when the log is frozen.
+const FROZEN_BYTES_MAX: u64 = 16 << 20;
+
+/// A future log while it is filled.
+pub(super) struct FutureLog<'a> {
+    pub manager: &'a ReplicaManager,
+    pub partition: &'a Partition,
+    /// The replica when the copy began.
+    pub origin: &'a MoveSource,
+    pub progress: &'a MoveProgress,
+    pub log: Log,
+    /// Whether the copy is in the replica's own log directory, and so has no other purpose than a repair.
+    pub is_in_place: bool,
+    pub position: CopyPosition,
+    pub peers: Option<Peers>,
+}
+
+impl FutureLog<'_> {
+    /// Copies and flushes, until so little arrives meanwhile that producers can wait for the rest.
+    pub async fn converge(&mut self) -> Result<(), MoveError> {
+        loop {
+            let last = self.partition.status().log_end_offset.plus(-1);
+            let size = self.partition.size_from(last);
+            self.catch_up(false).await?;
+            self.log.flush().await?;
+            if self.partition.size_from(last).saturating_sub(size) <= FROZEN_BYTES_MAX {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Copies up to the log end offset at the time of the call: under load the copy would never reach a later one.
+    /// While the log `is_frozen`, producers are waiting, so the copy waits for nothing.
+    pub async fn catch_up(&mut self, is_frozen: bool) -> Result<(), MoveError> {
+        let target = self.partition.status().log_end_offset;
+        loop {
+            self.progress.check(self.partition)?;
+            self.progress.record(&self.log);
+            let own =
+                self.partition.move_source().filter(|now| now.continues(self.origin)).ok_or(MoveError::Changed)?;
+            if self.is_in_place && self.partition.end_needless_repair() {
+                return Err(MoveError::Cancelled);
+            }
+            // Retention and DeleteRecords may overtake the copy.
+            let start = mutated!("deletion-aborts-move", own.log.offsets.start, self.origin.log.offsets.start);
+            if self.position.offset <= start {
+                self.position = CopyPosition { offset: start, compaction: None };
+            }
+            if self.position.offset >= target {
+                return self.start_at(self.position.offset).await;
+            }
+            if !is_frozen && self.manager.context.throttles.moves.is_exceeded(monotonic_now()) {
+                time::sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            let Some(obstacle) = self.step(&own, start..target).await? else { continue };
+            self.partition.set_repair_status(obstacle);
+            if is_frozen || obstacle == RepairStatus::NoSpace && self.log.size() > 0 {
+                return Err(MoveError::Changed);
+            }
+            time::sleep(RETRY_BACKOFF).await;
+            if let Some(peers) = &mut self.peers {
+                peers.refresh(self.manager, self.partition.id()).await;
+            }
+        }
+    }
+
+    /// Copies one chunk, or returns what the copy has to wait for.
+    async fn step(&mut self, own: &MoveSource, offsets: Range<Offset>) -> Result<Option<RepairStatus>, MoveError> {
+        let (tp, local, repair) = (self.partition.id(), self.manager.context.local, own.repair.unwrap_or_default());
+        if self.is_in_place
+            && !directory::has_room(self.log.disk(), self.partition.status().size.saturating_sub(self.log.size()))
+        {
+            return Ok(Some(RepairStatus::NoSpace));
+        }
+        if self.peers.is_none() && own.repair.is_some() {
+            self.peers.insert(Peers::default()).refresh(self.manager, tp).await;
+        }
+        let sources = self.sources(&own.log, repair);
+        let accepts_loss = repair.accepts_loss && self.peers.as_ref().is_some_and(|peers| peers.is_complete);
+        let (from, plan) = (self.position.offset, CopyPlan { sources: &sources, offsets, accepts_loss });
+        let (source, to) = match plan.next_step(self.position) {
+            Step::Copy(source, to) => (source, to),
+            Step::Skip(to) => return self.give_up(to).await.map(|()| None),
+            Step::Restart => return Err(MoveError::Changed),
+            Step::Wait => return Ok(Some(RepairStatus::NoIntactCopy)),
+        };
+        self.partition.set_repair_status(RepairStatus::Rebuilding);
+        let chunk = match self.peers.as_mut().filter(|_| source.broker != local) {
+            Some(peers) => peers.read(source.broker, tp, from..to).await,
+            None => self.partition.read_for_copy(from..to).await.ok(),
+        };
+        // The source may have changed since it was chosen. If so, the next step knows.
+        let chunk = chunk.filter(|chunk| {
+            let read = self.source(source.broker, &chunk.log, &own.log);
+            from < chunk.next_offset
+                && Some(chunk.next_offset) <= read.end_from(from)
+                && read.compaction == source.compaction
+        });
+        let Some(chunk) = chunk else {
+            time::sleep(POLL_INTERVAL).await;
+            return Ok(None);
+        };
+        sometimes!(source.broker != local, "a future log copied records from another replica");
+        let compaction = self.position.continued_from(source).unwrap_or_else(|| self.joined(source.compaction));
+        self.append(&chunk.records, chunk.next_offset, compaction).await?;
+        Ok(None)
+    }
+
+    /// Returns the logs to copy from. An outdated log must afterwards continue from the leader's, so it takes only that.
+    fn sources(&self, own: &LogDescription, repair: Repair) -> Vec<Source> {
+        let peers = self.peers.iter().flat_map(|peers| &peers.logs).map(|(broker, log)| (*broker, log));
+        let all = [(self.manager.context.local, own)].into_iter().chain(peers);
+        let usable = all.filter(|(broker, _)| repair.outdated_by.is_none_or(|(leader, _)| leader == *broker));
+        usable.map(|(broker, log)| self.source(broker, log, own)).collect()
+    }
+
+    fn source(&self, broker: BrokerId, log: &LogDescription, own: &LogDescription) -> Source {
+        match broker == self.manager.context.local {
+            true => Source::own(broker, log),
+            false => Source::peer(broker, log, own, self.partition.unclean_epoch()),
+        }
+    }
+
+    fn joined(&self, other: CompactionState) -> CompactionState {
+        self.position.compaction.unwrap_or_default().joined(other, rand::uuid().as_u64_pair().1)
+    }
+
+    /// Leaves a hole up to `to`. The followers learn of its offset gap as of one that compaction has left.
+    async fn give_up(&mut self, to: Offset) -> Result<(), MoveError> {
+        let (partition, first, last) = (self.partition, self.position.offset, to.plus(-1));
+        tracing::error!(partition = %partition.id(), topic = %partition.topic(), %first, %last, "giving up damaged records, as an operator requested");
+        let leader_epoch = partition.epoch_for(last).max(self.log.latest_epoch()).unwrap_or(LeaderEpoch(0));
+        let compaction = self.joined(CompactionState { compacted_below: to, ..CompactionState::default() });
+        self.append(&hole_batch(last, leader_epoch), to, compaction).await
+    }
+
+    async fn append(&mut self, records: &[u8], next: Offset, compaction: CompactionState) -> Result<(), MoveError> {
+        // The log may start inside its first batch.
+        let from = self.position.offset;
+        self.start_at(BatchHeader::parse(records).map_or(from, |first| first.base_offset.min(from))).await?;
+        self.log.set_compaction_state(compaction)?.await?;
+        self.log.append_as_follower(records)?;
+        self.log.release_transactions(self.partition.status().high_watermark);
+        self.manager.context.throttles.moves.record(records.len() as u64, monotonic_now());
+        self.position = CopyPosition { offset: next, compaction: Some(compaction) };
+        Ok(())
+    }
+
+    /// Starts the log at `offset`, with the state of the earlier producers, if nothing is copied yet.
+    async fn start_at(&mut self, offset: Offset) -> Result<(), MoveError> {
+        if self.position.compaction.is_none() && self.log.log_end_offset() != offset {
+            self.log.truncate_fully_with_producers(self.partition.producers_below(offset))?.await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,162 @@
+//! Pure. Decides from which replica a future log takes each range of offsets.
+//!
+//! This is protocol-aware recovery (Alagappan et al., FAST 2018). Any replica may supply a range that it can verify,
+//! provided that it has the same history there, and that compaction has left the two parts fit to be joined. Checked by
+//! the invariants `damage_is_repaired` and `copies_miss_no_deletion`.
+
+use protocol::ids::{BrokerId, LeaderEpoch, Offset};
+use protocol::internal::{CompactionState, LogDescription};
+use std::ops::Range;
+
+/// A replica that a future log can copy from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    pub broker: BrokerId,
+    /// The ranges that it can supply, in ascending order.
+    pub ranges: Vec<Range<Offset>>,
+    pub compaction: CompactionState,
+}
+
+#[instrumentation::mutate]
+impl Source {
+    /// Returns the replica's own log as a source.
+    pub fn own(broker: BrokerId, log: &LogDescription) -> Self {
+        Self::within(broker, log, log.offsets.clone())
+    }
+
+    /// Returns what the log of another replica can supply to a copy of `own`. `unclean_epoch` is the leader epoch of
+    /// the partition's last unclean election.
+    pub fn peer(
+        broker: BrokerId,
+        log: &LogDescription,
+        own: &LogDescription,
+        unclean_epoch: Option<LeaderEpoch>,
+    ) -> Self {
+        let end = instrumentation::mutated!("repair-ignores-leader-epochs", common_end(log, own), log.offsets.end);
+        // Its cleaner may have removed records in favour of later ones that the election has lost.
+        let may_lack_records = log.agreed_epoch < unclean_epoch && log.compaction.compacted_below > end;
+        Self::within(broker, log, if may_lack_records { end..end } else { log.offsets.start..end })
+    }
+
+    fn within(broker: BrokerId, log: &LogDescription, offsets: Range<Offset>) -> Self {
+        let starts = [offsets.start].into_iter().chain(log.damage.iter().map(|damage| damage.end));
+        let ends = log.damage.iter().map(|damage| damage.start).chain([offsets.end]);
+        let ranges = starts.zip(ends).map(|(start, end)| start.max(offsets.start)..end.min(offsets.end));
+        Self { broker, ranges: ranges.filter(|range| !range.is_empty()).collect(), compaction: log.compaction }
+    }
+
+    /// Returns the end of the range that has `offset`, if any.
+    pub fn end_from(&self, offset: Offset) -> Option<Offset> {
+        self.ranges.iter().find(|range| range.contains(&offset)).map(|range| range.end)
+    }
+
+    /// Returns the first offset from `offset` on that it can supply.
+    fn first_from(&self, offset: Offset) -> Option<Offset> {
+        self.ranges.iter().find(|range| range.end > offset).map(|range| range.start.max(offset))
+    }
+}
+
+/// Returns the offset below which two logs have the same history: they are equal up to any offset at which they have
+/// the same leader epoch (KIP-101).
+#[instrumentation::mutate]
+fn common_end(one: &LogDescription, other: &LogDescription) -> Offset {
+    let end_of = |log: &LogDescription, epoch| {
+        let at = log.epochs.binary_search_by_key(&epoch, |(epoch, _)| *epoch).ok()?;
+        Some(log.epochs.get(at + 1).map_or(log.offsets.end, |(_, start)| *start))
+    };
+    let mut common = one.epochs.iter().rev().filter_map(|(epoch, _)| end_of(one, *epoch).zip(end_of(other, *epoch)));
+    common.next().map_or(Offset::ZERO, |(one, other)| one.min(other))
+}
+
+/// How far a future log is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CopyPosition {
+    /// The next offset to copy.
+    pub offset: Offset,
+    /// What the copied part lacks, or `None` if nothing is copied yet.
+    pub compaction: Option<CompactionState>,
+}
+
+#[instrumentation::mutate]
+impl CopyPosition {
+    /// Returns the state of the copy once it continues from `source`, or `None` if it must not.
+    pub fn continued_from(&self, source: &Source) -> Option<CompactionState> {
+        let own = self.compaction.unwrap_or_default();
+        let continued = own.continued_from(source.compaction, self.offset, self.compaction.is_none());
+        instrumentation::mutated!("repair-keeps-compacted-prefix", continued, continued.or(Some(own)))
+    }
+}
+
+/// The next step of a future log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step<'a> {
+    /// Copy from this source, at most up to this offset.
+    Copy(&'a Source, Offset),
+    /// Give up the records up to this offset.
+    Skip(Offset),
+    /// Start again, because another choice of sources leads to a complete copy.
+    Restart,
+    /// No complete copy is possible with these sources.
+    Wait,
+}
+
+/// What a future log has to copy, and from where it can.
+pub struct CopyPlan<'a> {
+    /// The sources, with the cheapest one first.
+    pub sources: &'a [Source],
+    pub offsets: Range<Offset>,
+    /// Whether an operator prefers an incomplete copy to none.
+    pub accepts_loss: bool,
+}
+
+#[instrumentation::mutate]
+impl<'a> CopyPlan<'a> {
+    /// Returns the next step of a copy that is not complete yet.
+    pub fn next_step(&self, copy: CopyPosition) -> Step<'a> {
+        if let Some((source, to)) = self.first_of_complete_copy(copy) {
+            return Step::Copy(source, to);
+        }
+        if self.first_of_complete_copy(CopyPosition { offset: self.offsets.start, compaction: None }).is_some() {
+            return Step::Restart;
+        }
+        if !instrumentation::mutated!("repair-accepts-hole", self.accepts_loss, true) {
+            return Step::Wait;
+        }
+        let mut to = self.offsets.end;
+        for source in self.sources {
+            if let Some(end) = source.end_from(copy.offset) {
+                return Step::Copy(source, end.min(to));
+            }
+            to = source.first_from(copy.offset).map_or(to, |first| first.min(to));
+        }
+        Step::Skip(to)
+    }
+
+    /// Returns a step after which the copy can be completed.
+    fn first_of_complete_copy(&self, copy: CopyPosition) -> Option<(&'a Source, Offset)> {
+        // A source that is fit at one offset stays fit, except for one with the copy's own expiry, which another source
+        // ends. So the later steps need no search if they stay with that expiry for as long as they can.
+        let keeping_expiry = |at: &CopyPosition| {
+            let next = self.steps(*at).map(|(_, next)| next);
+            next.max_by_key(|next| next.compaction.map(|state| state.expiry.below))
+        };
+        let completes =
+            |next| std::iter::successors(Some(next), keeping_expiry).any(|at| at.offset >= self.offsets.end);
+        self.steps(copy).find(|(_, next)| completes(*next)).map(|(source, next)| (source, next.offset))
+    }
+
+    /// Returns each source that can continue the copy, with the position after its part.
+    fn steps(&self, copy: CopyPosition) -> impl Iterator<Item = (&'a Source, CopyPosition)> {
+        self.sources.iter().filter_map(move |source| {
+            let (end, state) = (source.end_from(copy.offset)?.min(self.offsets.end), copy.continued_from(source)?);
+            let cheapest = self.sources.first().filter(|cheapest| cheapest.broker != source.broker);
+            let back = cheapest
+                .and_then(|it| it.first_from(copy.offset.max(it.compaction.expiry.below).max(state.expiry.below)));
+            let offset = back.filter(|back| *back > copy.offset).map_or(end, |back| back.min(end));
+            Some((source, CopyPosition { offset, compaction: Some(state) }))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

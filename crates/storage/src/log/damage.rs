@@ -1,0 +1,210 @@
+//! Damage: the ranges of a log that fail verification, or whose files are lost.
+//!
+//! Damage never removes synced bytes. A read of a damaged range fails until the broker has rebuilt the log from intact
+//! copies, and [`Log::replace_with`] has swapped it in. `docs/repair.md` has the whole design.
+//!
+//! The producer state and the transaction indexes of a running log are unaffected by later damage. If they have to be
+//! derived from damaged batches, at startup or in a truncation, the log is *read-only*: it rejects appends and
+//! `read_committed` consumers, and stores nothing that it has derived.
+
+use super::{Log, LogSlice};
+use crate::{
+    directory,
+    error::{LogError, ReadError},
+    gap_index::GapIndex,
+    leader_epochs::LeaderEpochs,
+    markers::Marker,
+    offset_index::OffsetIndex,
+    recovery,
+    scanner::{BatchConstraints, Found, SegmentFacts, SegmentScanner},
+    segment::Damage,
+};
+use bytes::BytesMut;
+use protocol::{
+    ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
+    record_batch::{BatchHeader, empty_batch},
+};
+use runtime::disk::{Disk, File};
+use std::{io, ops::Range, sync::Arc};
+
+/// The base sequence of a [`hole_batch`]. Any other batch without a producer has -1.
+const HOLE_SEQUENCE: Sequence = Sequence(-2);
+
+/// Returns the batch that takes the last offset of records that an operator has given up. It is empty, so consumers
+/// skip it, and it tells the cleaner of every replica that transaction markers may be missing before it.
+pub fn hole_batch(offset: Offset, leader_epoch: LeaderEpoch) -> BytesMut {
+    empty_batch(&BatchHeader {
+        base_offset: offset,
+        batch_length: 0,
+        leader_epoch,
+        magic: 2,
+        crc: 0,
+        attributes: 0,
+        last_offset_delta: 0,
+        base_timestamp: WallMillis(-1),
+        max_timestamp: WallMillis(-1),
+        producer_id: ProducerId::NONE,
+        producer_epoch: ProducerEpoch(-1),
+        base_sequence: HOLE_SEQUENCE,
+        record_count: 0,
+    })
+}
+
+/// Returns whether this is a [`hole_batch`]. A batch that the cleaner has emptied may look like one, which only makes
+/// the cleaner keep more.
+pub(crate) fn is_hole(header: &BatchHeader) -> bool {
+    header.record_count == 0 && !header.has_producer_id() && header.base_sequence == HOLE_SEQUENCE
+}
+
+/// The verification of one segment, which runs without the log's lock.
+pub struct SegmentScrub {
+    disk: Disk,
+    file: File,
+    stem: Arc<str>,
+    size: u64,
+    offsets: Range<Offset>,
+    has_gaps: bool,
+    /// Whether offsets after the last batch are lost, rather than removed by compaction.
+    ends_with_batch: bool,
+    gap_index: GapIndex,
+    indexed: Option<Vec<u64>>,
+    epochs: LeaderEpochs,
+}
+
+/// The result of a [`SegmentScrub`], for [`Log::record_damage`].
+pub struct ScrubResult {
+    /// The offsets of the segment.
+    pub offsets: Range<Offset>,
+    damage: Vec<Damage>,
+}
+
+impl SegmentScrub {
+    /// Reads the whole segment. Blocks. The result is meaningless if the log is truncated or compacted meanwhile.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn run(self) -> Result<ScrubResult, LogError> {
+        let failed = |error: io::Error| LogError::io("read", format!("{}.log", self.stem), error);
+        let size = self.file.len().map_err(failed)?.min(self.size);
+        let Range { start, end } = self.offsets;
+        let facts = SegmentFacts {
+            expected: BatchConstraints::at_start(start, Some(end), self.has_gaps),
+            gap_entries: self.gap_index.entries(&self.stem, 0..size)?,
+            indexed: self
+                .indexed
+                .unwrap_or_else(|| OffsetIndex::read_positions(&self.disk, &format!("{}.index", self.stem))),
+            epochs: self.epochs,
+            epochs_below: end,
+            following: None,
+        };
+        let mut scanner = SegmentScanner::new(self.file, size, facts);
+        let (mut damage, mut rest) = (Vec::new(), Damage { offsets: start..end, positions: 0..self.size });
+        while let Some(found) = scanner.next().map_err(failed)? {
+            (rest.offsets.start, rest.positions.start) = match found {
+                Found::Batch(header) => (header.next_offset(), rest.positions.start + header.size() as u64),
+                Found::Damage(found, _) if found.positions.end == size => break,
+                Found::Damage(found, _) => {
+                    damage.push(found.clone());
+                    (found.offsets.end, found.positions.end)
+                }
+            };
+        }
+        if !rest.positions.is_empty() || !rest.offsets.is_empty() && self.ends_with_batch {
+            damage.push(rest);
+        }
+        Ok(ScrubResult { offsets: start..end, damage })
+    }
+}
+
+impl Log {
+    /// Returns the offsets that are known to be damaged, in ascending order.
+    pub fn damage(&self) -> Vec<Range<Offset>> {
+        let (start, end) = (self.log_start_offset, self.log_end_offset());
+        let all = self.segments.iter().flat_map(|segment| &segment.damage);
+        let retained = all.map(|damage| damage.offsets.start.max(start)..damage.offsets.end.min(end));
+        retained.filter(|offsets| !offsets.is_empty()).collect()
+    }
+
+    /// Whether the log is read-only, or has known damage, even below its start offset.
+    pub fn is_damaged(&self) -> bool {
+        self.is_read_only || self.segments.iter().any(|segment| !segment.damage.is_empty())
+    }
+
+    /// Whether damage has left the producer state and the transaction indexes incomplete.
+    pub fn is_read_only(&self) -> bool {
+        self.is_read_only
+    }
+
+    /// Checks that the producer state and the transaction indexes are complete.
+    ///
+    /// # Errors
+    /// `ReadOnly` if they are not.
+    pub fn check_not_read_only(&self) -> Result<(), LogError> {
+        if self.is_read_only { Err(LogError::ReadOnly { directory: self.directory.clone() }) } else { Ok(()) }
+    }
+
+    /// Makes the log read-only, and the next start verify all of it.
+    pub(crate) fn make_read_only(&mut self) -> Result<(), LogError> {
+        self.is_read_only = true;
+        self.durability.dir_changed();
+        Marker::Unrecovered.create(&self.disk, &self.directory).map(drop)
+    }
+
+    /// Prepares the verification of the first segment that ends after `offset`, if there is one.
+    pub fn scrub(&self, offset: Offset) -> Option<SegmentScrub> {
+        let segment = self.segments.get(self.segments.partition_point(|segment| segment.end_offset <= offset))?;
+        Some(SegmentScrub {
+            disk: self.disk.clone(),
+            file: segment.file.clone(),
+            stem: segment.stem().clone(),
+            size: segment.size,
+            offsets: segment.base_offset..segment.end_offset,
+            has_gaps: self.gaps,
+            ends_with_batch: !self.gaps || segment.check_intact(segment.end_offset.plus(-1)).is_err(),
+            gap_index: segment.gap_index.clone(),
+            indexed: segment.resume_positions(),
+            epochs: self.epochs.clone(),
+        })
+    }
+
+    /// Records the damage of a segment, so that the batches around it can be read.
+    pub fn record_damage(&mut self, scrubbed: ScrubResult) {
+        if let Some(segment) = self.segments.iter_mut().find(|segment| segment.base_offset == scrubbed.offsets.start) {
+            segment.set_damage(scrubbed.damage);
+        }
+    }
+
+    /// Reads batches for another log: those from the start of `offsets` on, or else the first one after them, which
+    /// shows that compaction has removed them. [`LogSlice::check`] verifies the batches even if they are recent.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn read_for_copy(&self, offsets: Range<Offset>, max_bytes: usize) -> Result<Option<LogSlice>, ReadError> {
+        let found = self.read_slice(offsets.clone(), max_bytes, true, |_, _| false)?;
+        match found.slice.is_empty() {
+            true => Ok(self.read_one(offsets.start, Offset(i64::MAX))?),
+            false => Ok(Some(found)),
+        }
+    }
+
+    /// Replaces this log with the closed one in the directory `copy` of the same disk, and renames the old directory to
+    /// `retired`. No sync task may be running. The caller must sync the disk's root before the next append: until then,
+    /// a power loss may restore the old log.
+    ///
+    /// # Errors
+    /// On an I/O error, which takes the log offline. The next start then finds one of the two logs.
+    pub fn replace_with(&mut self, copy: &str, retired: &str, now: WallMillis) -> Result<(), LogError> {
+        self.check_online()?;
+        self.abandon();
+        let (name, complete) = (&*self.directory, &*directory::replacement_name(&self.directory));
+        for (from, to) in [(copy, complete), (name, retired), (complete, name)] {
+            self.disk.rename(from, to).map_err(|error| LogError::io("rename", from, error))?;
+        }
+        let mut log = recovery::reopen(self, now)?;
+        log.log_start_offset = self.log_start_offset.clamp(log.log_start_offset, log.log_end_offset());
+        log.epochs.truncate_from_start(log.log_start_offset);
+        log.recovery_point_stored(self.durability.recovery_point_max());
+        *self = log;
+        Ok(())
+    }
+}

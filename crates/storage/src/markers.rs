@@ -1,0 +1,73 @@
+//! The marker files in a partition directory. They are empty, so they need neither space nor a checksum.
+
+use crate::{error::LogError, recovery::remove_if_present};
+use protocol::{
+    ids::Offset,
+    internal::{CompactionState, Expiry},
+};
+use runtime::disk::{Disk, File, OpenMode};
+
+/// A fact about a log that its segments do not show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Marker {
+    /// There may be offset gaps between batches. Recovery runs before the topic's configuration is known.
+    Compacted,
+    /// What compaction has removed. The name has the numbers, so a rename changes them atomically.
+    Compaction(CompactionState),
+    /// The log was created in place of one in a missing log directory, and has had no leader since.
+    Placeholder,
+    /// The last segment's new length may not be durable, and the checkpointed recovery point may be above its durable part.
+    Truncated,
+    /// The next start must recover and verify the whole log, even after a clean shutdown.
+    Unrecovered,
+}
+
+impl Marker {
+    /// Parses a file name.
+    pub fn parse(name: &str) -> Option<Self> {
+        let Some(numbers) = name.strip_suffix(".compaction") else {
+            let plain = [Self::Compacted, Self::Placeholder, Self::Truncated, Self::Unrecovered];
+            return plain.into_iter().find(|marker| marker.name() == name);
+        };
+        let [compacted, expired, id] = numbers.split('-').collect::<Vec<_>>()[..] else { return None };
+        let expiry = Expiry { below: Offset(expired.parse().ok()?), id: u64::from_str_radix(id, 16).ok()? };
+        Some(Self::Compaction(CompactionState { compacted_below: Offset(compacted.parse().ok()?), expiry }))
+    }
+
+    fn name(self) -> String {
+        match self {
+            Self::Compacted => "compacted".to_owned(),
+            Self::Compaction(CompactionState { compacted_below, expiry }) => {
+                format!("{compacted_below}-{}-{:x}.compaction", expiry.below, expiry.id)
+            }
+            Self::Placeholder => "placeholder".to_owned(),
+            Self::Truncated => "truncated".to_owned(),
+            Self::Unrecovered => "unrecovered".to_owned(),
+        }
+    }
+
+    /// Returns the path of the file in a partition's directory.
+    pub fn path(self, directory: &str) -> String {
+        format!("{directory}/{}", self.name())
+    }
+
+    /// Creates the file, unless it exists.
+    pub fn create(self, disk: &Disk, directory: &str) -> Result<File, LogError> {
+        let path = self.path(directory);
+        disk.open(&path, OpenMode::Create).map_err(|error| LogError::io("create", path, error))
+    }
+
+    /// Creates the file in place of that of `old`, if that exists.
+    pub fn replace(self, old: Self, disk: &Disk, directory: &str) -> Result<(), LogError> {
+        let from = old.path(directory);
+        match disk.rename(&from, &self.path(directory)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => self.create(disk, directory).map(drop),
+            renamed => renamed.map_err(|error| LogError::io("rename", from, error)),
+        }
+    }
+
+    /// Deletes the file, if it exists.
+    pub fn remove(self, disk: &Disk, directory: &str) -> Result<(), LogError> {
+        remove_if_present(disk, &self.path(directory))
+    }
+}

@@ -1,0 +1,221 @@
+//! The verifying scan of a segment file, which divides it into intact batches and damaged ranges.
+//!
+//! The scan never searches bytes for a batch, because a producer can put one into a record. After an invalid batch it
+//! continues only where that batch's length or the offset index says that the broker wrote one.
+
+mod validation;
+
+pub(crate) use validation::BatchConstraints;
+
+use crate::{batch_reader::BatchReader, gap_index::GapEntries, leader_epochs::LeaderEpochs, segment::Damage};
+use protocol::{
+    ids::Offset,
+    record_batch::{BatchError, BatchHeader, HEADER_BYTES, MAGIC_AT, check_crc},
+};
+use runtime::disk::File;
+use std::{io, ops::Range};
+use validation::{is_one_bit_off, validate_header};
+
+/// The read size of a scan, in bytes.
+const SCAN_BYTES: usize = 1 << 20;
+/// The position of the length field in a batch. It counts the bytes after it.
+const LENGTH_AT: Range<usize> = 8..12;
+/// The smallest unit that a disk writes or loses.
+const SECTOR_BYTES: u64 = 512;
+/// The largest batch that is tested for a single flipped bit. In a larger one, too many other errors look like that.
+const ONE_BIT_BYTES_MAX: u64 = 2 << 20;
+
+/// The next part of a segment file.
+pub(crate) enum Found {
+    Batch(BatchHeader),
+    /// The bytes up to the next intact batch, and why the first of them are invalid.
+    Damage(Damage, String),
+}
+
+/// What is known about a segment apart from its log file.
+pub(crate) struct SegmentFacts {
+    /// The constraints on the first batch.
+    pub expected: BatchConstraints,
+    pub gap_entries: GapEntries,
+    /// The positions in the offset index.
+    pub indexed: Vec<u64>,
+    /// The leader epochs, which are complete below `epochs_below`.
+    pub epochs: LeaderEpochs,
+    pub epochs_below: Offset,
+    /// The header of the first batch of the next segment.
+    pub following: Option<BatchHeader>,
+}
+
+/// Reads a segment file from its start.
+pub(crate) struct SegmentScanner {
+    reader: BatchReader,
+    size: u64,
+    position: u64,
+    facts: SegmentFacts,
+}
+
+impl SegmentScanner {
+    /// Creates a scanner for the first `size` bytes of `file`.
+    pub fn new(file: File, size: u64, facts: SegmentFacts) -> Self {
+        Self { reader: BatchReader::new(file, size, SCAN_BYTES), size, position: 0, facts }
+    }
+
+    /// Returns the next batch or damaged range. Damage at the end of the file extends to the next segment, and has no
+    /// offsets if there is none.
+    pub fn next(&mut self) -> io::Result<Option<Found>> {
+        let (from, expected) = (self.position, self.facts.expected);
+        if from >= self.size {
+            return Ok(None);
+        }
+        Ok(Some(match self.verify(from, &expected)? {
+            Ok(header) => {
+                self.position += header.size() as u64;
+                self.facts.expected.offset = header.next_offset();
+                self.facts.expected.last_epoch = Some(header.leader_epoch);
+                Found::Batch(header)
+            }
+            Err(reason) => {
+                let end = (self.size, expected.next.unwrap_or(expected.offset));
+                let (position, offset) = self.next_intact(from)?.unwrap_or(end);
+                (self.position, self.facts.expected.offset) = (position, offset);
+                Found::Damage(Damage { offsets: expected.offset..offset, positions: from..position }, reason)
+            }
+        }))
+    }
+
+    /// Returns a range of the file.
+    pub fn bytes(&mut self, positions: Range<u64>) -> io::Result<&[u8]> {
+        self.reader.bytes(positions)
+    }
+
+    /// Returns the header of the only batch of a damaged range. Any of its fields may be the damaged one.
+    pub fn only_batch(&mut self, damage: &Damage) -> io::Result<Option<BatchHeader>> {
+        let Range { start, end } = damage.positions;
+        Ok(self.damaged_header(start)?.map(|(header, _)| header).filter(|header| start + header.size() as u64 == end))
+    }
+
+    /// Returns whether a crash explains damage in bytes that were not synced: nothing complete follows it, or a sector
+    /// reads as zeros because it never reached the device (as in `isTornEntry` of etcd's write-ahead log).
+    pub fn is_torn(&mut self, damage: &Damage) -> io::Result<bool> {
+        let Range { start, end } = damage.positions;
+        if damage.offsets.is_empty() || end == self.size && self.only_batch(damage)?.is_none() {
+            return Ok(true);
+        }
+        // The CRC tells zeros that a producer wrote from lost ones.
+        let matching = self.damaged_header(start)?.filter(|(_, matches_crc)| *matches_crc);
+        let written_to = start + matching.map_or(0, |(header, _)| header.size() as u64);
+        let offset = damage.offsets.start.0.to_be_bytes();
+        let (mut at, has_gaps) = (start, self.facts.expected.allow_gaps);
+        while at < end {
+            let sector_end = (at + 1).next_multiple_of(SECTOR_BYTES).min(self.size);
+            let bytes = self.bytes(at..sector_end)?;
+            let is_written =
+                if at == start { !has_gaps && offset.starts_with(bytes) } else { sector_end <= written_to };
+            if !is_written && bytes.iter().all(|byte| *byte == 0) {
+                return Ok(true);
+            }
+            at = sector_end;
+        }
+        Ok(false)
+    }
+
+    /// Returns the batch at `position`, or why it is invalid.
+    fn verify(&mut self, position: u64, expected: &BatchConstraints) -> io::Result<Result<BatchHeader, String>> {
+        let checked = self.reader.batch(position)?.and_then(|(header, batch)| {
+            validate_header(&header, expected)?;
+            check_crc(&header, batch).map_err(|error| error.to_string())?;
+            self.facts.gap_entries.check(&header, position).map(|()| header)
+        });
+        let Ok(header) = checked else { return Ok(checked) };
+        let listed = self.facts.epochs.epoch_for(header.base_offset);
+        let is_offset_known =
+            header.base_offset == expected.offset || self.facts.gap_entries.confirms(&header, position);
+        if is_offset_known && listed == Some(header.leader_epoch) {
+            return Ok(checked);
+        }
+        // The next batch is the second source. It counts if it fits the batches before this one.
+        let after = position + header.size() as u64;
+        let next = if after == self.size { self.facts.following } else { self.reader.header(after)?.ok() };
+        let next = next.filter(|next| {
+            next.base_offset > expected.offset
+                && Some(next.leader_epoch)
+                    >= expected.last_epoch.max(listed.filter(|listed| *listed < header.leader_epoch))
+        });
+        if !is_offset_known && next.is_some_and(|next| next.base_offset < header.next_offset()) {
+            return Ok(Err(format!("the batch at offset {} overlaps the next one", header.base_offset)));
+        }
+        let next_epoch = next.map(|next| next.leader_epoch);
+        let is_epoch_wrong = match listed {
+            Some(listed) if listed == header.leader_epoch => false,
+            Some(_) if header.base_offset < self.facts.epochs_below => next_epoch != Some(header.leader_epoch),
+            _ => next_epoch.is_some_and(|next| next < header.leader_epoch),
+        };
+        Ok(if is_epoch_wrong { Err(format!("unexpected leader epoch {}", header.leader_epoch)) } else { checked })
+    }
+
+    /// Returns the position and the base offset of the first intact batch after the invalid one at `position`.
+    fn next_intact(&mut self, mut position: u64) -> io::Result<Option<(u64, Offset)>> {
+        let expected = BatchConstraints { allow_gaps: true, ..self.facts.expected };
+        // Where the skipped batches end, by their offset ranges and by their record counts.
+        let mut ends = [expected.offset; 2];
+        loop {
+            let skipped = self.damaged_header(position)?.map(|(header, _)| header);
+            let indexed = self.facts.indexed.iter().copied().find(|indexed| *indexed > position);
+            let by_length = skipped.map(|header| position + header.size() as u64);
+            let Some(next) = by_length.into_iter().chain(indexed).min().filter(|next| *next < self.size) else {
+                return Ok(None);
+            };
+            position = next;
+            if let Some(header) = skipped {
+                ends =
+                    [ends[0].plus(i64::from(header.last_offset_delta) + 1), ends[1].plus(header.record_count.into())];
+            }
+            let Ok(header) = self.verify(position, &expected)? else { continue };
+            // The damage may reach into the base offset of this batch.
+            let after = position + header.size() as u64;
+            let following = self.reader.header(after)?.ok().map(|following| following.base_offset);
+            if ends.contains(&header.base_offset)
+                || following.or(expected.next.filter(|_| after == self.size)) == Some(header.next_offset())
+                || self.facts.gap_entries.confirms(&header, position)
+            {
+                return Ok(Some((position, header.base_offset)));
+            }
+        }
+    }
+
+    /// Returns the header of an invalid batch with the length that it was written with, and whether the CRC confirms
+    /// that at most one bit has flipped. Returns `None` if the length is unknown.
+    fn damaged_header(&mut self, position: u64) -> io::Result<Option<(BatchHeader, bool)>> {
+        let room = self.size - position;
+        let Some(&stored) =
+            self.bytes(position..position + room.min(HEADER_BYTES as u64))?.first_chunk::<HEADER_BYTES>()
+        else {
+            return Ok(None);
+        };
+        let parse = |bytes: &[u8]| BatchHeader::parse(bytes).ok().filter(|header| header.size() as u64 <= room);
+        let mut as_stored = None;
+        if let Some(header) = parse(&stored) {
+            let size = header.size() as u64;
+            match self.reader.check_crc(position, &header)? {
+                Err(BatchError::BadCrc { stored, computed }) => {
+                    as_stored = Some((header, size <= ONE_BIT_BYTES_MAX && is_one_bit_off(stored, computed, size)));
+                }
+                _ => return Ok(Some((header, true))),
+            }
+        }
+        for (byte, bit) in LENGTH_AT.chain([MAGIC_AT]).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
+            let mut bytes = stored;
+            bytes[byte] ^= 1 << bit;
+            let Some(header) = parse(&bytes) else { continue };
+            let end = position + header.size() as u64;
+            let is_boundary = end == self.size || self.reader.has_header_at(end)?;
+            if is_boundary && self.reader.check_crc(position, &header)?.is_ok() {
+                return Ok(Some((header, true)));
+            }
+        }
+        // A length that starts in a lost sector may have become shorter, and then leads into the records.
+        let in_first_sector = (position.next_multiple_of(SECTOR_BYTES) - position) as usize;
+        let is_length_torn = (LENGTH_AT.start + 1..LENGTH_AT.end).contains(&in_first_sector);
+        Ok(as_stored.filter(|(_, matches_crc)| *matches_crc || !is_length_torn))
+    }
+}
