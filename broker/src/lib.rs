@@ -272,8 +272,7 @@ impl Broker {
         let (node_id, without_log) = (self.node_id(), self.services.partitions.without_log());
         image.partitions().any(|(tp, state)| {
             let is_missing = state.replicas.contains(&node_id) && !state.isr.contains(&node_id);
-            let can_follow =
-                || state.leader.is_some() && image.is_online(state, node_id) && !without_log.contains(&tp);
+            let can_follow = || state.leader.is_some() && image.is_online(state, node_id) && !without_log.contains(&tp);
             is_missing && !state.adding_replicas.contains(&node_id) && can_follow()
         })
     }

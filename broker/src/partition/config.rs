@@ -6,7 +6,7 @@
 
 use super::Replica;
 use metadata::config::{TimestampType as TopicTimestampType, TopicConfig};
-use protocol::{record_batch::TimestampType};
+use protocol::record_batch::TimestampType;
 use storage::LogConfig;
 
 /// The roles in which the broker's replication throttles apply to a replica.

@@ -245,7 +245,8 @@ impl Partition {
         let read = match found {
             Ok(None) => Ok((Vec::new(), offsets.end)),
             Ok(Some(found)) => {
-                let reading = move || read_verified(&found, offsets.end); self.disk().blocking(DiskWork::InternalRead, reading).await.map_err(|_| ErrorCode::KafkaStorageError)?
+                let reading = move || read_verified(&found, offsets.end);
+                self.disk().blocking(DiskWork::InternalRead, reading).await.map_err(|_| ErrorCode::KafkaStorageError)?
             }
             Err(ReadError::Log(error)) => Err(error),
             Err(error) => return Err(error.error_code()),

@@ -15,7 +15,7 @@ use crate::partition::context::DirAssignment;
 use crate::partition::context::wall_now;
 use collections::SortedMap;
 use metadata::image::{Image, PartitionImage};
-use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch,  TopicPartition};
+use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, TopicPartition};
 use runtime::disk::{Disk, DiskWork, OpenMode};
 use runtime::{mutated, reachable, task, time};
 use std::sync::Arc;

@@ -99,14 +99,12 @@ pub struct Replica {
     pub emptying: bool,
     /// The offset after the records that a failed write may have left partly written, since the log was opened.
     pub failed_write_end: Offset,
-    /// The gaps in the log when it was last opened, as half-open offset ranges.
-    pub missing: Vec<(Offset, Offset)>,
-    /// The gaps reported for a log that is about to be opened.
-    pub found_missing: Vec<(Offset, Offset)>,
-    /// The base offsets of the corrupt batches in those gaps, which the ledger no longer tracks as corruption.
-    pub found_corrupt: Vec<Offset>,
-    /// The CRCs of the batches in a missing range. The log keeps valid batches between two corrupt ones of a segment.
-    pub missing_crcs: SortedMap<Offset, u32>,
+    /// The damage that log recovery has found, as half-open offset ranges, until the log is rebuilt. `log` has its batches.
+    pub damaged: Vec<(Offset, Offset)>,
+    /// The damage reported for a log that is about to be opened.
+    pub found_damaged: Vec<(Offset, Offset)>,
+    /// Whether a rebuilt copy has replaced the log, and a power loss may still undo that.
+    is_being_replaced: bool,
     /// The batches that the log recovery in progress has scanned.
     recovered: Vec<Batch>,
     /// The offset up to which the log is known to match the committed log.
@@ -371,6 +369,7 @@ impl Ledger {
             ClusterEvent::FaultBegan { id, kind, impairs, .. } => self.fault_began(*id, kind, impairs),
             ClusterEvent::FaultEnded { id, .. } => self.fault_ended(*id),
             ClusterEvent::Crashed { broker, power } => {
+                self.interrupt_repairs(BrokerId(*broker));
                 let node = self.nodes.entry(BrokerId(*broker)).or_default();
                 (node.running, node.broker_epoch) = (false, None);
                 for replica in node.replicas.values_mut() {

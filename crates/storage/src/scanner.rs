@@ -94,11 +94,14 @@ impl SegmentScanner {
         Ok(self.damaged_header(start)?.map(|(header, _)| header).filter(|header| start + header.size() as u64 == end))
     }
 
-    /// Returns whether a crash explains damage in bytes that were not synced: nothing complete follows it, or a sector
+    /// Returns whether a crash explains damage in bytes that were not synced: the file ends early, or a sector
     /// reads as zeros because it never reached the device (as in `isTornEntry` of etcd's write-ahead log).
     pub fn is_torn(&mut self, damage: &Damage) -> io::Result<bool> {
         let Range { start, end } = damage.positions;
-        if damage.offsets.is_empty() || end == self.size && self.only_batch(damage)?.is_none() {
+        let first = BatchHeader::parse(self.bytes(start..end.min(start + HEADER_BYTES as u64))?);
+        let is_incomplete =
+            end - start < HEADER_BYTES as u64 || first.is_ok_and(|first| start + first.size() as u64 > end);
+        if damage.offsets.is_empty() || end == self.size && is_incomplete && self.only_batch(damage)?.is_none() {
             return Ok(true);
         }
         // The CRC tells zeros that a producer wrote from lost ones.

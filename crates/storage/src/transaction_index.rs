@@ -271,7 +271,6 @@ impl TransactionIndex {
     }
 }
 
-
 fn decode(bytes: &[u8]) -> impl DoubleEndedIterator<Item = AbortedTransaction> {
     bytes.chunks_exact(ENTRY_BYTES).map(|entry| {
         let mut fields = &entry[size_of_val(&VERSION)..];

@@ -63,8 +63,8 @@ fn log(event: &LogEvent) -> EventText {
                 if *truncated_bytes > 0 { format!(", {truncated_bytes} torn bytes truncated") } else { String::new() };
             text(partition, true, format!("opens its log: offsets {log_start_offset} to {log_end_offset}{torn}"))
         }
-        LogEvent::Missing { partition, from, to } => {
-            text(partition, true, format!("is missing offsets {from} to {to}"))
+        LogEvent::Damaged { partition, from, to } => {
+            text(partition, true, format!("cannot read the damaged offsets {from} to {to}"))
         }
         LogEvent::Recovered { partition, base_offset, last_offset, leader_epoch, .. } => {
             text(partition, false, format!("recovers {base_offset} to {last_offset} of epoch {leader_epoch}"))

@@ -75,6 +75,9 @@ impl RunObservers {
                 let routed = locations.route(broker, (disk.root(), *is_future), event);
                 return self.dispatch_routed(envelope, broker, &routed);
             }
+            if *is_future {
+                return self.dispatch_routed(envelope, broker, &[RoutedEvent::of_future_log(broker, event)]);
+            }
             AnyEvent::Log(event)
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Client(event)

@@ -91,7 +91,7 @@ impl AnyEvent<'_> {
         match self {
             Self::Log(
                 LogEvent::Opened { partition, .. }
-                | LogEvent::Missing { partition, .. }
+                | LogEvent::Damaged { partition, .. }
                 | LogEvent::Recovered { partition, .. }
                 | LogEvent::Appended { partition, .. }
                 | LogEvent::Truncated { partition, .. }

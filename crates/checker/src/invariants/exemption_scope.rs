@@ -19,10 +19,8 @@ pub enum ExemptionScope {
     /// The invariant itself exempts the lost offsets, groups or transactions, or a loss cannot violate it because the
     /// committed log leaves it out.
     Exact,
-    /// The batches of the replica that emitted the event. A gap in the log is no excuse.
-    ReplicaBatches,
-    /// The state that this replica derives from its batches.
-    ReplicaState,
+    /// The batches of the replica that emitted the event, and the state that it derives from them.
+    Replica,
     /// The records of the groups that the event concerns.
     Group,
     /// The records of the transactional ids that the event concerns.
@@ -52,14 +50,8 @@ pub(super) fn is_excused(invariant: &Invariant, ledger: &Ledger, observed: Optio
     });
     let is_superseded = observed.zip(partition).is_some_and(|(observed, tp)| ledger.is_superseded(observed.broker, tp));
     let exemption = match invariant.exempts {
-        ExemptionScope::ReplicaBatches | ExemptionScope::ReplicaState if is_superseded => {
-            Some(Exemption::SupersededReplica)
-        }
-        ExemptionScope::Nothing | ExemptionScope::Exact | ExemptionScope::ReplicaBatches => None,
-        ExemptionScope::ReplicaState => partition.and_then(|tp| match ledger.has_gap(tp) {
-            true => Some(Exemption::GapInLog),
-            false => ledger.has_compacted_before_loss(tp).then_some(Exemption::CompactedBeforeLoss),
-        }),
+        ExemptionScope::Replica if is_superseded => Some(Exemption::SupersededReplica),
+        ExemptionScope::Nothing | ExemptionScope::Exact | ExemptionScope::Replica => None,
         ExemptionScope::Group => {
             let groups = observed.map_or_else(Vec::new, |observed| groups_of(ledger, observed.event));
             groups.into_iter().any(|group| ledger.has_group_lost_state(group)).then_some(Exemption::LostGroupState)

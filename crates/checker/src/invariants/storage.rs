@@ -6,6 +6,7 @@ mod active_faults;
 pub(super) mod compaction_keeps_latest_value;
 mod copies_miss_no_deletion;
 mod corruption_is_never_served;
+mod damage_is_repaired;
 mod deletion_is_allowed;
 mod epoch_cache_matches_log;
 mod failure_is_final;
@@ -37,4 +38,5 @@ pub(super) const ALL: &[Invariant] = &[
     moves_complete_unnoticed::INVARIANT,
     quarantine_has_cause::INVARIANT,
     copies_miss_no_deletion::INVARIANT,
+    damage_is_repaired::INVARIANT,
 ];

@@ -53,7 +53,6 @@ impl Ledger {
             }
         };
         let of_partition = [
-            (self.has_gap(tp), Exemption::GapInLog),
             (self.is_exposed(tp) && self.is_corrupt(broker, tp), Exemption::ExceededTolerance),
             (self.is_topic_rolled_back(tp.topic_id), Exemption::QuorumRestored),
         ];

@@ -96,10 +96,6 @@ impl Batches {
         self.batches.push(batch);
     }
 
-    pub(super) fn retain(&mut self, is_kept: impl FnMut(&Batch) -> bool) {
-        self.batches.retain(is_kept);
-    }
-
     pub(super) fn truncate(&mut self, to: Offset) {
         let keep = self.batches.partition_point(|batch| batch.end() <= to);
         self.batches.truncate(keep);

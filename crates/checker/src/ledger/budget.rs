@@ -1,6 +1,6 @@
 //! Pure. The fault budget: decides whether another fault can be injected without exceeding the durability guarantee.
 
-use super::Ledger;
+use super::{Batch, Ledger, Replica};
 use crate::event::Budget;
 use collections::{SortedMap, SortedSet};
 use metadata::{image::PartitionImage, record::ConfigResource};
@@ -225,7 +225,28 @@ impl Ledger {
     /// Returns whether the partition's leader has a corrupt batch that no other replica can replace.
     pub fn has_permanent_loss(&self, tp: TopicPartition) -> bool {
         let Some(leader) = self.image.partition(tp).and_then(|state| state.leader) else { return false };
-        !self.is_durable(tp) && self.first_corrupt_offset(leader, tp).is_some() && !self.has_intact_isr_peer(leader, tp)
+        !self.is_durable(tp) && !self.is_repairable(leader, tp)
+    }
+
+    /// Returns whether each corrupt batch of a replica is intact on another running one. Where tombstones may have
+    /// expired, logs cannot always be joined, so one replica must have all of them.
+    pub fn is_repairable(&self, broker: BrokerId, tp: TopicPartition) -> bool {
+        let Some((state, own)) = self.image.partition(tp).zip(self.replica(broker, tp)) else { return true };
+        let is_compacted = self.cleaned(tp).is_some_and(|cleaned| cleaned.has_removals());
+        let supplies = |id: BrokerId, batch: &Batch| {
+            let has = |peer: &Replica| {
+                peer.log.at(batch.base_offset) == Some(batch)
+                    && peer.log_start_offset <= batch.base_offset.max(own.log_start_offset)
+            };
+            let is_intact = if is_compacted {
+                self.first_corrupt_offset(id, tp).is_none() && state.isr.contains(&id)
+            } else {
+                !self.is_corrupt_at(id, tp, batch.base_offset)
+            };
+            self.is_current(id) && self.replica(id, tp).is_some_and(has) && is_intact
+        };
+        let mut corrupt = self.corrupt_offsets(broker, tp).filter_map(|offset| own.log.at(offset));
+        corrupt.all(|batch| batch.end() <= own.log_start_offset || state.replicas.iter().any(|id| supplies(*id, batch)))
     }
 
     /// Returns the number of replicas that an acknowledged record is guaranteed to have reached.
@@ -270,20 +291,13 @@ impl Ledger {
             LogEvent::Opened { log_end_offset: to, .. } | LogEvent::Truncated { to, .. } => {
                 self.truncate_corruption(broker, partition, *to);
             }
-            LogEvent::Missing { from, to, .. } => {
-                if let Some(corruption) = self.corruption.get_mut(&(broker, partition)) {
-                    let last = corruption.offsets.range(*from..*to).next_back().map(|last| last.plus(1));
-                    corruption.lost_below = corruption.lost_below.max(last.unwrap_or(Offset::ZERO));
-                    corruption.offsets.retain(|offset| !(*from..*to).contains(offset));
-                    corruption.removed |= corruption.offsets.is_empty();
-                }
-            }
             LogEvent::Restarted { .. } | LogEvent::Deleted { .. } => {
                 self.truncate_corruption(broker, partition, Offset::ZERO)
             }
             // Deleted records may share a segment with retained ones, and log recovery scans the whole segment.
             LogEvent::StartAdvanced { .. } => {}
             LogEvent::Recovered { .. }
+            | LogEvent::Damaged { .. }
             | LogEvent::Emptying { .. }
             | LogEvent::Appended { .. }
             | LogEvent::Synced { .. }
@@ -316,6 +330,11 @@ impl Ledger {
         lost.for_each(|(_, corruption)| corruption.removed = true);
     }
 
+    /// Records that intact copies have replaced the corrupt batches of a log.
+    pub(super) fn remove_corrupt_batches(&mut self, broker: BrokerId, partition: TopicPartition) {
+        self.corruption.get_mut(&(broker, partition)).into_iter().for_each(|corruption| corruption.removed = true);
+    }
+
     /// Records that a deleted log has reappeared, including its corrupt batches.
     pub(super) fn restore_corruption(&mut self, broker: BrokerId, partition: TopicPartition) {
         if let Some(corruption) = self.corruption.get_mut(&(broker, partition)) {
@@ -325,7 +344,8 @@ impl Ledger {
 
     /// Records that a replica is in the ISR. If its corrupt batches were removed, it has been re-replicated.
     pub(super) fn clear_repaired_corruption(&mut self, broker: BrokerId, partition: TopicPartition) {
-        if self.corruption.get(&(broker, partition)).is_some_and(|corruption| corruption.removed) {
+        let is_final = self.replica(broker, partition).is_none_or(|replica| !replica.is_being_replaced);
+        if is_final && self.corruption.get(&(broker, partition)).is_some_and(|corruption| corruption.removed) {
             self.corruption.remove(&(broker, partition));
         }
     }

@@ -58,7 +58,6 @@ impl Ledger {
                 // A log whose records were all deleted has no leader epoch, so unclean recovery prefers a longer one.
                 self.accept_loss(leader.0, tp, self.deleted_below(tp));
             }
-            self.accept_uncommitted_gaps(leader.0, tp);
         }
         self.record_unclean_election(tp, high_watermark);
         // It may have committed records of its own, which an earlier election had discarded.

@@ -23,8 +23,6 @@ pub struct CompactionHistory {
     original_crcs: SortedMap<(Offset, u32), u32>,
     /// The offsets of the records that were removed from at least one replica.
     removed: SortedSet<Offset>,
-    /// The highest log end offset at which a replica removed records. Any record below it may have superseded them.
-    pub(super) compared_to: Offset,
     /// Every marker that was appended, by base offset and CRC. Compaction may empty its batch, and log recovery reports
     /// only the header.
     pub(super) markers: SortedMap<(Offset, u32), BatchKind>,
@@ -41,15 +39,9 @@ impl CompactionHistory {
         for base_offset in older {
             self.removed_batches.remove(&base_offset);
         }
-        if batches.iter().any(|cleaned| !cleaned.removed.is_empty()) {
-            self.compared_to = self.compared_to.max(replica.log_end_offset);
-        }
         for cleaned in batches {
             self.removed.extend(&cleaned.removed);
             let Some(batch) = log.at(cleaned.base_offset) else {
-                if let Some((crc, original)) = cleaned.crc.zip(replica.missing_crcs.get(&cleaned.base_offset)) {
-                    self.original_crcs.insert((cleaned.base_offset, crc), *original);
-                }
                 continue;
             };
             match cleaned.crc {
@@ -60,6 +52,11 @@ impl CompactionHistory {
                 }
             }
         }
+    }
+
+    /// Returns whether any record was removed from any replica.
+    pub(super) fn has_removals(&self) -> bool {
+        !self.removed.is_empty()
     }
 
     /// Returns the batch with its original CRC and marker.
@@ -190,7 +187,7 @@ mod tests {
         let opened =
             LogEvent::Opened { partition, log_start_offset: Offset(0), log_end_offset: to, truncated_bytes: 0 };
         let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: Some(88), removed: vec![] }];
-        let missing = compacted_leader().log(1, LogEvent::Missing { partition, from, to }).log(1, opened);
+        let missing = compacted_leader().log(1, LogEvent::Damaged { partition, from, to }).log(1, opened);
         let ledger = missing.log(1, LogEvent::Cleaned { partition, from, to, batches }).ledger;
         assert_eq!([88, 89].map(|crc| ledger.written_crc(partition, from, crc)), [3, 89]);
     }

@@ -58,8 +58,31 @@ impl Ledger {
                 node.second_logs.insert(tp, copy);
             }
             DirectoryAction::Moved => replica.synced_up_to(replica.log_end_offset),
+            DirectoryAction::Rebuilt { log_end_offset } => {
+                let (to, from) = (*log_end_offset, replica.log_end_offset);
+                (replica.damaged, replica.is_being_replaced) = (Vec::new(), true);
+                if to < from {
+                    self.log_event(broker, &LogEvent::Truncated { partition: tp, to, from });
+                }
+                self.remove_corrupt_batches(broker, tp);
+            }
+            DirectoryAction::Unfrozen if replica.is_being_replaced => {
+                replica.is_being_replaced = false;
+                replica.synced_up_to(replica.log_end_offset);
+                if self.image.partition(tp).is_some_and(|state| state.isr.contains(&broker)) {
+                    self.clear_repaired_corruption(broker, tp);
+                }
+            }
             _ => {}
         }
+    }
+
+    /// Records a crash, after which a log that was being replaced may have its corrupt batches again.
+    pub(super) fn interrupt_repairs(&mut self, broker: BrokerId) {
+        let replicas = self.nodes.entry(broker).or_default().replicas.iter_mut();
+        let interrupted: Vec<_> =
+            replicas.filter_map(|(tp, it)| std::mem::take(&mut it.is_being_replaced).then_some(*tp)).collect();
+        interrupted.into_iter().for_each(|tp| self.restore_corruption(broker, tp));
     }
 
     pub(super) fn disk_changed(&mut self, broker: BrokerId, change: &DiskChange) {

@@ -14,10 +14,6 @@ pub enum Exemption {
     LostRecord,
     /// The replica may still have records that its partition has lost, and has not rejoined the ISR since.
     SupersededReplica,
-    /// The partition has lost records in the middle of its log.
-    GapInLog,
-    /// A replica was compacted while it had records that the partition then lost.
-    CompactedBeforeLoss,
     /// The faults destroyed a record of the group.
     LostGroupState,
     /// The faults destroyed a record, a marker or a coordinator's state of the transactional id.
@@ -42,8 +38,6 @@ pub enum Exemption {
     QuarantinedCopy,
     /// A replica outside the ISR truncates committed records to fetch them again.
     RefetchedRecords,
-    /// A flipped bit may have moved the start of a leader epoch within a gap that compaction left on the leader.
-    FlippedEpochStart,
     /// A former leader may have overwritten a batch while it was sending it.
     TruncatedWhileSent,
     /// A send without a result may have replaced the value that compaction removed.
@@ -56,8 +50,6 @@ pub enum Exemption {
     ForgottenProducer,
     /// A move between log directories waits for the repair of its log.
     SlowMove,
-    /// A replica lost a tombstone or a marker in a power loss or a restore, and its leader has removed it since.
-    LostTombstone,
     /// A static member missed a rebalance, and stayed in its group (KIP-345).
     MissedRebalance,
     /// `buggify!` may have delayed the followers until a write timed out.

@@ -19,6 +19,13 @@ pub enum RoutedEvent {
     Simulator(ClusterEvent),
 }
 
+impl RoutedEvent {
+    /// Wraps the event of a future replica, so that no observer takes it for one of the log in use.
+    pub fn of_future_log(broker: BrokerId, event: &LogEvent) -> Self {
+        Self::Simulator(ClusterEvent::FutureLog { broker: broker.0, event: event.clone() })
+    }
+}
+
 /// The log directories that hold one broker's logs of one partition.
 #[derive(Default)]
 struct Locations {
@@ -75,10 +82,10 @@ impl LogLocations {
         let (is_loading, is_opened) = (self.loading.contains(&broker), matches!(event, LogEvent::Opened { .. }));
         let mut routed = Vec::new();
         if is_future {
-            if is_opened {
+            if is_opened && log.current != here {
                 log.second = here;
             }
-            return vec![RoutedEvent::Simulator(ClusterEvent::FutureLog { broker: broker.0, event: event.clone() })];
+            return vec![RoutedEvent::of_future_log(broker, event)];
         } else if log.current == here {
             log.is_open |= is_opened;
             log.current.take_if(|_| matches!(event, LogEvent::Deleted { .. }));

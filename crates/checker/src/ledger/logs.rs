@@ -72,10 +72,6 @@ impl Ledger {
             node.deleted.extend(node.replicas.remove_entry(&tp));
             self.replica_removed(broker, tp);
         }
-        if let LogEvent::Missing { from, to, .. } = event {
-            let corrupt: Vec<_> = self.corrupt_offsets(broker, tp).filter(|at| (from..to).contains(&at)).collect();
-            self.nodes.entry(broker).or_default().replicas.entry(tp).or_default().found_corrupt.extend(corrupt);
-        }
         self.update_corruption(broker, tp, event);
         if matches!(event, LogEvent::Deleted { .. }) {
             return;
@@ -118,27 +114,22 @@ impl Replica {
         (self.truncated_batches, self.previously_synced) = (Vec::new(), Offset::ZERO);
     }
 
-    /// Removes the batches that the reported gaps have lost. A gap may enclose valid batches: those that log recovery
-    /// has scanned, from `scanned_from` on, and those that survived when the gap was first reported.
-    fn apply_gaps(&mut self, cleaned: &CompactionHistory, scanned_from: Offset) {
-        let earlier = std::mem::replace(&mut self.missing, std::mem::take(&mut self.found_missing));
-        let corrupt = std::mem::take(&mut self.found_corrupt);
-        for gap @ (from, to) in &self.missing {
-            self.missing_crcs.extend(self.log.between(*from, *to).iter().map(|batch| (batch.base_offset, batch.crc)));
-            let is_intact = |batch: &Batch| {
-                let at = batch.base_offset;
-                (at >= scanned_from || earlier.contains(gap)) && !corrupt.contains(&at) && !cleaned.is_batch_removed(at)
-            };
-            self.log.retain(|batch| !(from..to).contains(&&batch.base_offset) || is_intact(batch));
-        }
-        // The log stops reporting a gap if the leader is missing those records too.
-        let is_empty = |(from, to): &(Offset, Offset)| self.log.between(*from, *to).is_empty();
-        self.missing.extend(earlier.into_iter().filter(is_empty));
-    }
-
     fn opened(&mut self, cleaned: &CompactionHistory, log_start_offset: Offset, log_end_offset: Offset) {
         // Log recovery shows what the device kept: a power loss undoes unsynced truncations.
-        let (recovered, synced) = (std::mem::take(&mut self.recovered), self.synced);
+        let (mut recovered, synced) = (std::mem::take(&mut self.recovered), self.synced);
+        self.damaged = std::mem::take(&mut self.found_damaged);
+        let is_damaged =
+            |batch: &&Batch| self.damaged.iter().any(|(from, to)| (*from..*to).contains(&batch.base_offset));
+        if !self.damaged.is_empty() {
+            recovered.extend(self.log.all().iter().chain(&self.truncated_batches).filter(is_damaged));
+            recovered.sort_by_key(|batch| batch.base_offset);
+            recovered.dedup_by_key(|batch| batch.base_offset);
+            // Compaction may have removed batches next to the damage.
+            let between =
+                recovered.windows(2).flat_map(|pair| cleaned.removed_between(pair[0].end(), pair[1].base_offset));
+            recovered.extend(between.collect::<Vec<_>>());
+            recovered.sort_by_key(|batch| batch.base_offset);
+        }
         if let Some(first) = recovered.first() {
             let end = self.log.end();
             let reappeared = |batch: &Batch| end <= batch.base_offset && batch.base_offset < first.base_offset;
@@ -151,7 +142,6 @@ impl Replica {
             let removed = cleaned.removed_between(end, log_end_offset);
             recovered.iter().copied().chain(removed).for_each(|batch| self.log.push(batch));
         }
-        self.apply_gaps(cleaned, recovered.first().map_or(Offset(i64::MAX), |first| first.base_offset));
         self.truncate(log_end_offset);
         self.forget_truncated();
         // A later power loss may still undo a truncation that is not durable.
@@ -168,10 +158,10 @@ impl Replica {
             LogEvent::Opened { log_start_offset, log_end_offset, .. } => {
                 self.opened(cleaned, *log_start_offset, *log_end_offset);
             }
-            LogEvent::Missing { from, to, .. } => self.found_missing.push((*from, *to)),
+            LogEvent::Damaged { from, to, .. } => self.found_damaged.push((*from, *to)),
             LogEvent::Recovered { .. } => {
                 let batch = batch_of(event).map(|batch| cleaned.as_written(batch));
-                // After a repair, the log is scanned again from the start of the recovery.
+                // After an inconsistency, the log is scanned again from its start.
                 while self
                     .recovered
                     .pop_if(|last| batch.is_some_and(|batch| batch.base_offset <= last.base_offset))
@@ -267,7 +257,7 @@ fn partition_of(event: &LogEvent) -> TopicPartition {
         LogEvent::Opened { partition, .. }
         | LogEvent::Recovered { partition, .. }
         | LogEvent::Appended { partition, .. }
-        | LogEvent::Missing { partition, .. }
+        | LogEvent::Damaged { partition, .. }
         | LogEvent::Truncated { partition, .. }
         | LogEvent::Emptying { partition, .. }
         | LogEvent::Restarted { partition, .. }
@@ -304,7 +294,7 @@ mod tests {
         let (log_start_offset, log_end_offset) = (Offset(0), Offset(4));
         let open = |fixture: Fixture| {
             let opened = LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 };
-            fixture.log(1, LogEvent::Missing { partition, from: Offset(0), to: Offset(3) }).log(1, opened)
+            fixture.log(1, LogEvent::Damaged { partition, from: Offset(0), to: Offset(3) }).log(1, opened)
         };
         let append = |fixture: Fixture, at| fixture.append(1, at, 0, 7, AppendOrigin::Leader);
         let fixture = (0..4).fold(Fixture::default(), append);

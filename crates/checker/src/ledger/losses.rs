@@ -10,7 +10,6 @@ use crate::event::RecordTag;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Sequence, TopicPartition};
 use protocol::transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC};
-use std::ops::Range;
 use storage::event::BatchKind;
 use transactions::record::TransactionRecord;
 
@@ -27,12 +26,6 @@ pub(super) struct PartitionLoss {
     unrequested: Vec<Batch>,
     /// The brokers that may still have lost batches, or follow a leader that has.
     superseded: SortedSet<BrokerId>,
-    /// Whether the committed log continues after a lost batch.
-    has_gap: bool,
-    /// Whether a replica may have compacted records away because a lost batch had superseded or aborted them.
-    has_compacted: bool,
-    /// The offsets that a leader had lost before it committed later ones.
-    uncommitted_gaps: Vec<Range<Offset>>,
 }
 
 impl PartitionLoss {
@@ -58,8 +51,6 @@ impl Ledger {
         let high_watermark = committed.true_high_watermark.min(end.max(first)).min(own.log_end_offset);
         let loss = self.losses.entry(tp).or_default();
         loss.happened_at(self.now);
-        loss.has_gap |= end > first;
-        loss.has_compacted |= self.cleaned.get(&tp).is_some_and(|cleaned| cleaned.compared_to > first);
         loss.batches.extend(lost.iter().map(|batch| ((batch.base_offset, batch.leader_epoch), *batch)));
         match self.unclean_requests.contains_key(&tp) {
             true => loss.unrequested.clear(),
@@ -74,20 +65,6 @@ impl Ledger {
         (committed.log, committed.true_high_watermark) = (kept.into_iter().collect(), high_watermark);
         self.transactions.rewind(tp, end);
         self.newly_lost = Some(tp);
-    }
-
-    /// Records the gaps that a new leader has above the committed log. Their records were never committed, but the
-    /// records after them will be.
-    pub(super) fn accept_uncommitted_gaps(&mut self, leader: BrokerId, tp: TopicPartition) {
-        let end = self.committed.get(&tp).map_or(Offset::ZERO, |committed| committed.log.end());
-        let Some(own) = self.replica(leader, tp) else { return };
-        let is_inside = |(_, to): &&(Offset, Offset)| end < *to && *to < own.log_end_offset;
-        let gaps: Vec<_> = own.missing.iter().filter(is_inside).map(|(from, to)| end.max(*from)..*to).collect();
-        if let Some(first) = gaps.iter().map(|gap| gap.start).min() {
-            // `adopt_group_batches` then adds those of the later batches that the leader has.
-            self.groups.truncate(tp, first);
-            self.losses.entry(tp).or_default().uncommitted_gaps.extend(gaps);
-        }
     }
 
     /// Records the batches below the high watermark of a replaced leader that its successor lacks. Returns the offset
@@ -145,11 +122,6 @@ impl Ledger {
         loss.batches.range(..(offset.plus(1), LeaderEpoch(i32::MIN))).rev().any(|(_, batch)| offset < batch.end())
     }
 
-    /// Returns whether no record at this offset was ever committed, although later ones were.
-    pub fn is_in_uncommitted_gap(&self, tp: TopicPartition, offset: Offset) -> bool {
-        self.losses.get(&tp).is_some_and(|loss| loss.uncommitted_gaps.iter().any(|gap| gap.contains(&offset)))
-    }
-
     /// Like [`Self::is_lost`], and counts the exemption.
     pub fn excuses_offset(&self, tp: TopicPartition, offset: Offset) -> bool {
         self.is_lost(tp, offset) && self.exempt(Exemption::LostRecord)
@@ -184,17 +156,6 @@ impl Ledger {
     /// Returns whether a replica may still have batches that its partition has lost.
     pub fn is_superseded(&self, broker: BrokerId, tp: TopicPartition) -> bool {
         self.losses.get(&tp).is_some_and(|loss| loss.superseded.contains(&broker))
-    }
-
-    /// Returns whether the partition has lost batches in the middle of its log.
-    pub fn has_gap(&self, tp: TopicPartition) -> bool {
-        self.losses.get(&tp).is_some_and(|loss| loss.has_gap || !loss.uncommitted_gaps.is_empty())
-    }
-
-    /// Returns whether a replica was compacted while it had a batch that was then lost. It keeps the compacted records
-    /// before the divergence, and so may lack some that are the latest of their key again.
-    pub fn has_compacted_before_loss(&self, tp: TopicPartition) -> bool {
-        self.losses.get(&tp).is_some_and(|loss| loss.has_compacted)
     }
 
     fn lost_batches(&self) -> impl Iterator<Item = (TopicPartition, &Batch)> {

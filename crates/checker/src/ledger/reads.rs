@@ -76,10 +76,7 @@ impl GroupReads {
 
 impl Ledger {
     fn is_unreadable(&self, tp: &NamedPartition, offset: Offset) -> bool {
-        self.is_removed(tp, offset)
-            || self.is_skipped(tp.by_id(), offset)
-            || self.is_in_uncommitted_gap(tp.by_id(), offset)
-            || self.excuses_offset(tp.by_id(), offset)
+        self.is_removed(tp, offset) || self.is_skipped(tp.by_id(), offset) || self.excuses_offset(tp.by_id(), offset)
     }
 
     /// Returns the group of the member with this reader id.

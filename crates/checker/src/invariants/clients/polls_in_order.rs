@@ -53,13 +53,7 @@ impl Check for PollsInOrder {
         let is_lost = |at| ledger.excuses_offset(from.by_id(), at);
         let was_aborted =
             |at| ledger.client_transactions.is_read_committed(*reader) && ledger.excuses_abort(from.by_id(), at);
-        let may_skip = |at| {
-            is_removed(at)
-                || is_hidden(at)
-                || ledger.is_in_uncommitted_gap(from.by_id(), at)
-                || is_lost(at)
-                || was_aborted(at)
-        };
+        let may_skip = |at| is_removed(at) || is_hidden(at) || is_lost(at) || was_aborted(at);
         if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) {
             return Ok(());
         }

@@ -17,7 +17,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "coordinator_state_matches_log",
     description: "59: a coordinator loads the group state that was written, with or without compaction",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<CoordinatorStateMatchesLog>(&[EventKind::Replica, EventKind::Log])
 };
 

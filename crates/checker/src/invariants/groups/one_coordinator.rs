@@ -11,7 +11,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "one_coordinator",
     description: "60: a coordinator writes only after it has loaded its whole partition in the current leader epoch",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<OneCoordinator>(&[EventKind::Replica, EventKind::Simulator])
 };
 

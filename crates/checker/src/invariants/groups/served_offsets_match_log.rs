@@ -14,7 +14,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "served_offsets_match_log",
     description: "57: a group's offset is the last one in the log that is neither aborted nor pending",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

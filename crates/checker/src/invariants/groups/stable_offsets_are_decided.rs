@@ -13,7 +13,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "stable_offsets_are_decided",
     description: "61: an offset fetch with require_stable returns no offset that an open transaction can still change",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -13,7 +13,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "acknowledged_is_replicated",
     description: "20: a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas \
                   replicas",
-    exempts: ExemptionScope::ReplicaBatches,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -25,7 +25,7 @@ enum Loss {
     Restore,
     /// It lost power while it had unsynced records.
     Power,
-    /// Its log was corrupted on disk, and recovery truncates the log there.
+    /// Its log was corrupted on disk.
     Corruption,
 }
 
@@ -117,13 +117,8 @@ impl CommittedCopiesSurvive {
         let deleted = self.deleted(ledger, tp);
         let lost = committed_batches(ledger, (broker, tp), deleted, from).find(is_missing);
         let Some(lost) = lost else { return Ok(()) };
-        // Records after a gap cannot be joined to the leader's log, so they are quarantined.
         let is_quarantined = self.quarantined.get(&(broker, tp)).is_some_and(|from| *from <= lost.base_offset);
-        let has_gap = ledger.replica(broker, tp).is_some_and(|replica| !replica.missing.is_empty());
-        if is_quarantined
-            && (has_gap || self.passed_over.contains(&(broker, tp)))
-            && ledger.exempt(Exemption::QuarantinedCopy)
-        {
+        if is_quarantined && self.passed_over.contains(&(broker, tp)) && ledger.exempt(Exemption::QuarantinedCopy) {
             return Ok(());
         }
         let cause = match self.losses.get(&(leader, tp)) {
@@ -150,7 +145,6 @@ impl CommittedCopiesSurvive {
         let Some(replica) = ledger.replica(broker, tp) else { return Ok(()) };
         let is_only_copy = |batch: &Batch| {
             batch.end() <= replica.synced
-                && !replica.found_corrupt.contains(&batch.base_offset)
                 && !ledger.nodes.keys().any(|id| *id != broker && has_batch(ledger, *id, tp, batch))
         };
         match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), end).find(is_only_copy) {
@@ -167,7 +161,7 @@ impl CommittedCopiesSurvive {
     fn check_deletion(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
         let Some(state) = ledger.image.partition(tp) else { return Ok(()) };
         let is_unassigned = !state.replicas.contains(&broker);
-        // The intact records of a corrupt log can be recovered from its quarantined copy.
+        // The records of a log that cannot be opened can be recovered from its quarantined copy.
         let is_kept = self.quarantined.get(&(broker, tp)) == Some(&Offset::ZERO)
             && (is_unassigned || ledger.is_corrupt(broker, tp));
         // Until an unclean election shows it, a former replica cannot know that the new ones have lost their data.
@@ -357,7 +351,7 @@ mod tests {
                 .log(1, LogEvent::Synced { partition, up_to: Offset(2) })
                 .inject(ClusterEvent::DiskReplaced { broker: 3 })
                 .inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(corrupt) })
-                .log(1, LogEvent::Missing { partition, from: log_end_offset, to: Offset(i64::MAX) })
+                .log(1, LogEvent::Damaged { partition, from: log_end_offset, to: Offset(i64::MAX) })
                 .log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 })
                 .verdict
         };

@@ -1,73 +1,37 @@
 //! Pure. A follower's high watermark never exceeds the committed offset, and below it the follower's log matches the
 //! committed log. Only a leader commits records; a follower just learns the high watermark.
-//!
-//! A replica accepts the gaps in its log when it is elected, but the ledger takes them as lost only once it leads. If
-//! it stops in between, its high watermark may pass a gap.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use crate::ledger::Exemption;
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
-use collections::SortedMap;
-use metadata::record::Record;
-use protocol::ids::{BrokerId, Offset, TopicPartition};
+use protocol::ids::Offset;
 
 /// Detects follower high watermarks that cover uncommitted or divergent records.
 pub const INVARIANT: Invariant = Invariant {
     name: "follower_high_watermark_is_committed",
     description: "23: a follower has only committed records below its high watermark",
-    exempts: ExemptionScope::ReplicaBatches,
-    ..Invariant::stateful::<FollowerHighWatermarkIsCommitted>(&[EventKind::Replica, EventKind::Controller])
+    exempts: ExemptionScope::Replica,
+    ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-#[derive(Default)]
-struct FollowerHighWatermarkIsCommitted {
-    /// The start of the first gap of each replica that was elected with one, and has not led since.
-    accepted_gaps: SortedMap<(BrokerId, TopicPartition), Offset>,
-}
-
-impl FollowerHighWatermarkIsCommitted {
-    fn track_accepted_gaps(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) {
-        if let Some((_, Record::PartitionChange { topic_id, partition, leader: Some(Some(leader)), .. }, _)) =
-            &ledger.new_record
-        {
-            let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
-            let gaps = ledger.replica(*leader, tp).into_iter().flat_map(|replica| &replica.missing);
-            self.accepted_gaps.extend(gaps.map(|(from, _)| *from).min().map(|from| ((*leader, tp), from)));
-        }
-        if let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) = observed.event {
-            self.accepted_gaps.remove(&(observed.broker, *partition));
-        }
-    }
-}
-
-impl Check for FollowerHighWatermarkIsCommitted {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        self.track_accepted_gaps(ledger, observed);
-        let (AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, leading: false, .. })
-        | AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, high_watermark, .. })) = observed.event
-        else {
-            return Ok(());
-        };
-        let broker = observed.broker;
-        let committed = ledger.true_high_watermark(*partition);
-        // A log that was reset starts at its leader's log start offset, which is committed even if no high watermark
-        // event showed it.
-        let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
-        if *high_watermark > committed.max(start) {
-            return Err(format!(
-                "{partition}: follower {broker} has high watermark {high_watermark}, above committed offset \
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let (AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, leading: false, .. })
+    | AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, high_watermark, .. })) = observed.event
+    else {
+        return Ok(());
+    };
+    let broker = observed.broker;
+    let committed = ledger.true_high_watermark(*partition);
+    // A log that was reset starts at its leader's log start offset, which is committed even if no high watermark
+    // event showed it.
+    let start = ledger.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
+    if *high_watermark > committed.max(start) {
+        return Err(format!(
+            "{partition}: follower {broker} has high watermark {high_watermark}, above committed offset \
                  {committed}"
-            ));
-        }
-        let Err(difference) = ledger.matches_committed(broker, *partition, *high_watermark) else { return Ok(()) };
-        let gap = self.accepted_gaps.get(&(broker, *partition));
-        if gap.is_some_and(|from| ledger.matches_committed(broker, *partition, *from).is_ok())
-            && ledger.exempt(Exemption::GapInLog)
-        {
-            return Ok(());
-        }
-        Err(format!("{partition}: follower {broker} with high watermark {high_watermark} holds {difference}"))
+        ));
     }
+    let Err(difference) = ledger.matches_committed(broker, *partition, *high_watermark) else { return Ok(()) };
+    Err(format!("{partition}: follower {broker} with high watermark {high_watermark} holds {difference}"))
 }
 
 #[cfg(test)]
@@ -104,7 +68,7 @@ mod tests {
             });
             let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));
             let fixture = fixture.high_watermark(1, 0, 3, &[1, 2], &[1, 2]);
-            let fixture = fixture.log(2, LogEvent::Missing { partition, from: Offset(1), to: Offset(2) });
+            let fixture = fixture.log(2, LogEvent::Damaged { partition, from: Offset(1), to: Offset(2) });
             fixture.log(2, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 })
         };
         assert!(with_gap().follower_high_watermark(2, 0, 3).verdict.is_err());

@@ -5,7 +5,7 @@
 //! compared.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use crate::ledger::{Batch, Exemption};
+use crate::ledger::Batch;
 use broker_event::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -22,7 +22,7 @@ struct FollowerState {
 pub const INVARIANT: Invariant = Invariant {
     name: "follower_log_is_leader_prefix",
     description: "18: when a follower appends, its log is a prefix of its leader's log",
-    exempts: ExemptionScope::ReplicaBatches,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<FollowerLogIsLeaderPrefix>(&[EventKind::Log, EventKind::Replica])
 };
 
@@ -71,15 +71,7 @@ impl Check for FollowerLogIsLeaderPrefix {
                 for batch in local.log.between(from, to) {
                     let same = |held: &Batch| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch;
                     // The leader may be missing a batch that compaction removed completely.
-                    // A follower also keeps its copy of a batch that the leader has lost in a gap.
-                    let (tp, at) = (*partition, batch.base_offset);
-                    let is_in_gap = || {
-                        let is_lost = leader.missing.iter().any(|(from, to)| (*from..*to).contains(&at))
-                            || ledger.is_lost(tp, at)
-                            || ledger.is_in_uncommitted_gap(tp, at);
-                        is_lost && leader.log.containing(at).is_none() && ledger.exempt(Exemption::GapInLog)
-                    };
-                    let is_removed = || ledger.is_compacted_away(tp, batch) || is_in_gap();
+                    let is_removed = || ledger.is_compacted_away(*partition, batch);
                     if !leader.log.at(batch.base_offset).map_or_else(is_removed, same) {
                         return Err(format!(
                             "{partition}: follower {follower} appends up to {to} and has batch {:08x} of leader \

@@ -1,24 +1,14 @@
 //! Pure. No electable replica truncates its log below the committed offset (KIP-101).
 //!
 //! A replica outside the ISR and ELR may have a divergent suffix and must truncate it, wherever it starts, but must not
-//! truncate a batch that equals the committed one. Such a replica has four exemptions:
-//!
-//! - The batch was uncommitted when a leader without it was elected, and a later leader has the batch and commits it. A
-//!   replica that still follows the intermediate leader truncates the batch and fetches it again.
-//! - The replica lost a record in the middle of its log, and truncates there to fetch it again, or to its log
-//!   start offset if that is inside the gap. If the topic is compacted, it may always truncate to its log start offset
-//!   until it is back in the ISR.
-//! - The replica empties a compacted log because another replica has cleaned or lost records that it has not fetched
-//!   yet. They may have included a tombstone or marker that its own records need.
-//! - Compaction has removed the batch, and a bit has flipped in the leader's `leader-epoch-checkpoint`. No batch can
-//!   reveal that the start of a leader epoch has moved within a gap (`crates/storage/src/lib.rs`).
+//! truncate a batch that equals the committed one. Such a replica has one exemption: the batch was uncommitted when a
+//! leader without it was elected, and a later leader has the batch and commits it. A replica that still follows the
+//! intermediate leader truncates the batch and fetches it again.
 
-use crate::event::{ClusterEvent, DiskChange};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use crate::ledger::{Batch, Exemption};
+use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
-use collections::{SortedMap, SortedSet};
-use metadata::record::ConfigResource;
+use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::LogEvent;
 
@@ -26,9 +16,9 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "no_truncation_of_committed",
     description: "17: no replica truncates a committed batch",
-    exempts: ExemptionScope::ReplicaBatches,
+    exempts: ExemptionScope::Replica,
     precheck_kinds: &[EventKind::Log],
-    ..Invariant::stateful::<NoTruncationOfCommitted>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
+    ..Invariant::stateful::<NoTruncationOfCommitted>(&[EventKind::Log, EventKind::Replica])
 };
 
 #[derive(Default)]
@@ -37,14 +27,6 @@ struct NoTruncationOfCommitted {
     committed_in: SortedMap<TopicPartition, SortedMap<Offset, LeaderEpoch>>,
     /// The leader epoch in which each follower is fetching.
     follows_in: SortedMap<(BrokerId, TopicPartition), LeaderEpoch>,
-    /// The replicas in which recovery found a gap, and that have not advanced as members of the ISR since.
-    repairing: SortedSet<(BrokerId, TopicPartition)>,
-    /// The partitions that a cleaner has worked on, whatever their `cleanup.policy` is now.
-    cleaned: SortedSet<TopicPartition>,
-    /// For each partition, the end of the last offset range in which any replica has cleaned or lost records.
-    changed_below: SortedMap<TopicPartition, Offset>,
-    /// The paths of the files without records in which a bit has flipped, by broker.
-    flipped: SortedSet<(BrokerId, String)>,
 }
 
 impl NoTruncationOfCommitted {
@@ -56,64 +38,12 @@ impl NoTruncationOfCommitted {
         let is_stale = epochs.zip(follows_in).is_some_and(|((_, committed_in), follows_in)| follows_in < committed_in);
         is_stale && is_ineligible(ledger, broker, partition)
     }
-
-    /// Returns whether a replica that is not electable empties a compacted log in which recovery found a gap, or that
-    /// ends before records that another replica has cleaned or lost.
-    fn restarts_compacted_log(&self, ledger: &Ledger, broker: BrokerId, partition: TopicPartition, to: Offset) -> bool {
-        let topic = ledger.image.topic(partition.topic_id).map(|topic| ConfigResource::Topic(topic.name.to_string()));
-        let policy = topic.and_then(|topic| ledger.image.configs.get(&topic, "cleanup.policy"));
-        let is_compacted =
-            policy.map_or(ledger.server_properties.contains("log.cleanup.policy"), |policy| policy.contains("compact"));
-        let Some(replica) = ledger.replica(broker, partition) else { return false };
-        let is_behind = self.changed_below.get(&partition).is_some_and(|below| replica.log_end_offset < *below);
-        (is_compacted || self.cleaned.contains(&partition))
-            && (is_behind || self.repairing.contains(&(broker, partition)))
-            && to <= replica.log_start_offset
-            && is_ineligible(ledger, broker, partition)
-    }
-
-    /// Returns whether a replica that is not electable may truncate a batch that compaction has removed, because its
-    /// leader's checkpoint has a wrong start of a leader epoch.
-    fn follows_flipped_epoch(&self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
-        let leader = ledger.image.partition(tp).and_then(|state| state.leader);
-        let path =
-            ledger.image.topic(tp.topic_id).map(|it| format!("{}-{}/leader-epoch-checkpoint", it.name, tp.partition));
-        leader.zip(path).is_some_and(|file| self.flipped.contains(&file))
-            && ledger.is_compacted_away(tp, batch)
-            && is_ineligible(ledger, broker, tp)
-    }
-
-    fn record_change(&mut self, partition: TopicPartition, to: Offset) {
-        let below = self.changed_below.entry(partition).or_insert(to);
-        *below = to.max(*below);
-    }
 }
 
 /// Returns whether a replica is outside the ISR, the ELR and the last known ELR.
 fn is_ineligible(ledger: &Ledger, broker: BrokerId, partition: TopicPartition) -> bool {
     ledger.image.partition(partition).is_some_and(|state| {
         !state.isr.contains(&broker) && !state.elr.contains(&broker) && !state.last_known_elr.contains(&broker)
-    })
-}
-
-/// Returns whether the committed record at `offset` is missing or corrupt on a replica that is not electable.
-fn is_hole(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
-    let is_committed =
-        ledger.committed.get(&partition).is_some_and(|committed| committed.log.containing(offset).is_some());
-    let has = ledger.replica(broker, partition).is_some_and(|replica| replica.log.containing(offset).is_some());
-    let is_corrupt = ledger.is_corrupt_at(broker, partition, offset);
-    is_committed && (!has || is_corrupt) && is_ineligible(ledger, broker, partition)
-}
-
-/// Returns whether `offset` is a replica's log start offset, inside a gap that has a hole after it. A gap spans from the
-/// first lost record to the last, so it may enclose valid batches.
-fn starts_inside_gap(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
-    let Some(replica) = ledger.replica(broker, partition).filter(|it| it.log_start_offset == offset) else {
-        return false;
-    };
-    let mut gaps = replica.missing.iter().filter(|(from, _)| *from < offset);
-    gaps.any(|(_, to)| {
-        (offset.0..to.0.min(replica.log_end_offset.0)).any(|at| is_hole(ledger, broker, partition, Offset(at)))
     })
 }
 
@@ -130,16 +60,13 @@ impl Check for NoTruncationOfCommitted {
         else {
             return Ok(());
         };
-        let is_repair = is_hole(ledger, observed.broker, *partition, to)
-            || starts_inside_gap(ledger, observed.broker, *partition, to)
-            || self.restarts_compacted_log(ledger, observed.broker, *partition, to);
-        for batch in replica.log.between(to, Offset(i64::MAX)) {
+        // A truncation into a gap ends the log with the last batch that compaction has left.
+        let removed = replica.log.between(to, Offset(i64::MAX)).iter();
+        for batch in removed.skip_while(|batch| ledger.is_compacted_away(*partition, batch)) {
             let kept = committed.log.at(batch.base_offset);
             if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)
-                && !((is_repair || self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset))
+                && !(self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset)
                     && ledger.exempt(Exemption::RefetchedRecords))
-                && !(self.follows_flipped_epoch(ledger, observed.broker, *partition, batch)
-                    && ledger.exempt(Exemption::FlippedEpochStart))
             {
                 return Err(format!(
                     "{partition}: broker {} truncates its log to {to}, but offset {} is committed",
@@ -152,22 +79,6 @@ impl Check for NoTruncationOfCommitted {
 
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
-            AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::FileCorrupted(path) }) => {
-                self.flipped.insert((BrokerId(*broker), path.clone()));
-            }
-            AnyEvent::Log(LogEvent::Cleaned { partition, to, .. }) => {
-                self.record_change(*partition, *to);
-                self.cleaned.insert(*partition);
-            }
-            AnyEvent::Log(LogEvent::Missing { partition, to, .. }) => {
-                self.record_change(*partition, *to);
-                self.repairing.insert((observed.broker, *partition));
-            }
-            AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: false, .. })
-                if ledger.image.partition(*partition).is_some_and(|state| state.isr.contains(&observed.broker)) =>
-            {
-                self.repairing.remove(&(observed.broker, *partition));
-            }
             AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leader_epoch, leading: true, .. }) => {
                 if let Some((_, first)) = ledger.newly_committed.first() {
                     let epochs = self.committed_in.entry(*partition).or_default();
@@ -281,7 +192,7 @@ mod tests {
             let fixture = fixture.append(1, 0, 0, 9, AppendOrigin::Leader).append(2, 0, 0, 9, AppendOrigin::Follower);
             let mut fixture = fixture.high_watermark(1, 0, 1, &[1, 3], &[1, 3]).record(in_sync(isr));
             if has_gap {
-                fixture = fixture.log(2, LogEvent::Missing { partition: orders(), from: Offset(1), to: Offset(2) });
+                fixture = fixture.log(2, LogEvent::Damaged { partition: orders(), from: Offset(1), to: Offset(2) });
             }
             fixture.truncate(2, 1, 0).verdict.is_ok()
         };

@@ -8,7 +8,7 @@ use broker_event::ReplicaEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "prefixes_agree",
     description: "13: below the high watermark all replicas hold the same batches",
-    exempts: ExemptionScope::ReplicaBatches,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -60,7 +60,7 @@ impl PartitionHistory {
 pub const INVARIANT: Invariant = Invariant {
     name: "compaction_keeps_latest_value",
     description: "63, 65: compaction keeps each key's latest record and unexpired tombstones, and resurrects no value",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     in_history: InHistory::WithoutDeletion,
     ..Invariant::stateful::<CompactionKeepsLatestValue>(&[
         EventKind::Log,

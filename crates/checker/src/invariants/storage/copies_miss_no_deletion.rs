@@ -6,13 +6,9 @@
 //!
 //! A batch that a cleaner changed before it was copied does not count as held: the events do not list its records.
 //! The tombstones of a key that a producer without idempotence has written are not checked.
-//!
-//! Exemption: the replica had the tombstone or marker, and lost it in a power loss or a restore from backup. Its
-//! future replica then copies the same records.
 
 use crate::event::{ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use crate::ledger::Exemption;
 use broker_event::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -119,7 +115,6 @@ impl CopiesMissNoDeletion {
                 log.end = *end;
             }
             LogEvent::Restarted { at, .. } => *log = HeldLog { end: *at, ..HeldLog::default() },
-            LogEvent::Missing { from, to, .. } => log.records.retain(|offset| !(from..to).contains(&offset)),
             LogEvent::Cleaned { batches, .. } => {
                 for batch in batches {
                     let all = (batch.base_offset.0..=batch.last_offset.0).map(Offset).filter(|_| batch.crc.is_none());
@@ -152,12 +147,6 @@ impl CopiesMissNoDeletion {
             .range((tp, skipped.start)..(tp, skipped.end))
             .filter_map(|((_, at), values)| Some(("tombstone", *at, values.iter().copied().find(is_held)?)));
         let Some((what, at, held)) = markers.chain(tombstones).max_by_key(|(_, at, _)| *at) else { return Ok(()) };
-        let source = self.logs.get(&(broker, tp, false));
-        let was_lost = source.is_some_and(|source| source.records.contains(&held))
-            && ledger.replica(broker, tp).is_some_and(|replica| at < replica.lost_below);
-        if was_lost && ledger.exempt(Exemption::LostTombstone) {
-            return Ok(());
-        }
         let copy = if is_future { "future replica" } else { "replica" };
         Err(format!(
             "{tp}: the {copy} on broker {broker} has the record at offset {held}, but skips its {what} at {at}"
@@ -174,9 +163,12 @@ impl Check for CopiesMissNoDeletion {
                 return self.log_event(ledger, (broker, true), event);
             }
             AnyEvent::Client(event) => self.client_event(event),
-            AnyEvent::Replica(ReplicaEvent::Directory { partition, action: DirectoryAction::Moved }) => {
+            AnyEvent::Replica(ReplicaEvent::Directory {
+                partition,
+                action: DirectoryAction::Moved | DirectoryAction::Rebuilt { .. },
+            }) => {
                 let copy = self.logs.remove(&(broker, *partition, true));
-                self.logs.insert((broker, *partition, false), copy.unwrap_or_default());
+                self.logs.extend(copy.map(|copy| ((broker, *partition, false), copy)));
             }
             // The events do not show what the other log holds.
             AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::SecondLogUsed(tp) }) => {

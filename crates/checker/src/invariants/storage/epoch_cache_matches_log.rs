@@ -93,10 +93,10 @@ impl Check for EpochCacheMatchesLog {
                 *start = *earlier;
             }
         }
-        // Ignore entries that start in a gap of the log: the cache may or may not have them.
-        let is_missing = |offset: Offset| replica.missing.iter().any(|(from, to)| (*from..=*to).contains(&offset));
-        let cached: Vec<_> = cached.into_iter().filter(|(_, start)| !is_missing(*start)).collect();
-        expected.retain(|(_, start)| !is_missing(*start));
+        // Ignore entries that start in a damaged range: the cache may or may not have them.
+        let is_damaged = |offset: Offset| replica.damaged.iter().any(|(from, to)| (*from..=*to).contains(&offset));
+        let cached: Vec<_> = cached.into_iter().filter(|(_, start)| !is_damaged(*start)).collect();
+        expected.retain(|(_, start)| !is_damaged(*start));
         let is_increasing = cached.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1);
         let same = cached.strip_prefix(&*expected).is_some_and(|more| match more {
             [] => true,

@@ -1,20 +1,25 @@
 //! Pure. The converse of `corruption_is_never_served`: a broker reports a replica as corrupt only if corruption was
 //! injected into it. Re-replicating an intact replica would mask another bug, such as an incorrect epoch end offset
-//! (KIP-279).
+//! (KIP-279). A torn write that counted as damage would need an operator.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use broker_event::ReplicaEvent;
+use storage::event::LogEvent;
 
 /// Detects false reports of log corruption.
 pub const INVARIANT: Invariant = Invariant {
     name: "no_false_corruption_reports",
     description: "68: a replica is reported as corrupt only if its data was corrupted",
     exempts: ExemptionScope::Nothing,
-    ..Invariant::stateless(&[EventKind::Replica], check)
+    ..Invariant::stateless(&[EventKind::Replica, EventKind::Log], check)
 };
 
 fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-    let AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition }) = observed.event else { return Ok(()) };
+    let (AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition })
+    | AnyEvent::Log(LogEvent::Damaged { partition, .. })) = observed.event
+    else {
+        return Ok(());
+    };
     if ledger.is_corrupt(observed.broker, *partition) {
         return Ok(());
     }

@@ -1,78 +1,49 @@
-//! Pure. The converse of `truncated_data_is_quarantined`: ordinary operations quarantine nothing, and the quarantined
-//! data of a repaired replica is deleted. Otherwise it would fill the disk.
+//! Pure. The converse of `truncated_data_is_quarantined`: ordinary operations quarantine nothing. It would
+//! fill the disk.
 //!
 //! These are the causes of a quarantine:
 //!
-//! - The partition has had an unclean election or a corrupt replica, or the quorum was restored.
-//! - A power loss has left a gap in the log, after which the follower fetches the records again.
+//! - The partition has had an unclean election, or the quorum was restored.
+//! - Corruption has hit the topic id of the log or the leader epoch of its last batch.
 //! - The broker finds a log at startup that is no longer assigned to it.
-//! - A follower outside the ISR starts its copy of a compacted log again.
 //! - The broker finds two logs of a partition, and the other one has every record of this one.
 
-use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
 use broker_event::{DirectoryAction, ReplicaEvent};
-use collections::{SortedMap, SortedSet};
+use collections::SortedSet;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use storage::event::LogEvent;
 
-/// How long a repaired replica may keep its quarantined data without faults, in nanoseconds.
-const KEPT_MAX_NS: u64 = 5_000_000_000;
-
-/// Detects data that is quarantined without a cause, or for longer than its cause lasts.
+/// Detects data that is quarantined without a cause.
 pub const INVARIANT: Invariant = Invariant {
     name: "quarantine_has_cause",
-    description: "131: a broker quarantines records only with a cause, and deletes them once its replica is repaired",
+    description: "131: a broker quarantines records only with a cause",
     exempts: ExemptionScope::Nothing,
-    ..Invariant::stateful::<QuarantineHasCause>(&[
-        EventKind::Log,
-        EventKind::Replica,
-        EventKind::Controller,
-        EventKind::Simulator,
-    ])
+    ..Invariant::stateful::<QuarantineHasCause>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };
 
 #[derive(Default)]
 struct QuarantineHasCause {
-    faults: ActiveFaults,
     /// The partitions that have had an unclean election.
     elected_uncleanly: SortedSet<TopicPartition>,
-    /// The partitions that have had a corrupt replica.
-    corrupted: SortedSet<TopicPartition>,
-    /// The partitions that a cleaner has worked on.
-    compacted: SortedSet<TopicPartition>,
     /// The replicas that the running incarnation of their broker has served.
     served: SortedSet<(BrokerId, TopicPartition)>,
-    /// The corrupt replicas with quarantined data, each with the time since which it is repaired, in nanoseconds.
-    repairs: SortedMap<(BrokerId, TopicPartition), Option<u64>>,
 }
 
 impl QuarantineHasCause {
-    fn check_cause(&mut self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
+    fn check_cause(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
         // Without records, the directory is that of an earlier topic of the same name.
-        let Some(replica) = ledger.replica(broker, tp).filter(|replica| replica.log_end_offset > Offset::ZERO) else {
+        if ledger.replica(broker, tp).is_none_or(|replica| replica.log_end_offset == Offset::ZERO) {
             return Ok(());
-        };
+        }
         if self.elected_uncleanly.contains(&tp) || ledger.is_quorum_restored() {
             return Ok(());
         }
         let state = ledger.image_of(broker).partition(tp).filter(|state| state.replicas.contains(&broker));
-        // The leader may not have the records in a gap that was never committed.
-        let is_replaceable = replica.missing.iter().all(|(from, _)| *from < ledger.true_high_watermark(tp));
-        let has_gap = !replica.missing.is_empty();
-        let is_damaged = has_gap || ledger.is_corrupt(broker, tp);
-        if state.is_some() && is_damaged && is_replaceable && !self.faults.has_disk_errors(broker) {
-            self.repairs.insert((broker, tp), None);
-        }
         let has_cause = match state {
-            Some(state) => {
-                has_gap
-                    || self.corrupted.contains(&tp)
-                    || (self.compacted.contains(&tp) && !state.isr.contains(&broker))
-            }
+            Some(_) => ledger.is_corrupt(broker, tp),
             None => !self.served.contains(&(broker, tp)),
         };
         match has_cause {
@@ -83,38 +54,12 @@ impl QuarantineHasCause {
         }
     }
 
-    fn check_repairs(&mut self, ledger: &Ledger) -> Result<(), String> {
-        for ((broker, tp), repaired_at) in &mut self.repairs {
-            let is_in_sync = ledger.image.partition(*tp).is_some_and(|state| state.isr.contains(broker));
-            *repaired_at = (is_in_sync && !ledger.is_corrupt(*broker, *tp)).then(|| repaired_at.unwrap_or(ledger.now));
-            if repaired_at
-                .is_some_and(|at| self.faults.fault_free_for(at, ledger.now) > KEPT_MAX_NS + ledger.failover_allowance)
-            {
-                return Err(format!("{tp}: broker {broker} is repaired and in sync, but keeps its quarantined data"));
-            }
-        }
-        Ok(())
-    }
-
     fn metadata_changed(&mut self, ledger: &Ledger) {
         let Some((_, Record::PartitionChange { topic_id, partition, .. }, _)) = &ledger.new_record else { return };
         let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
         let Some(state) = ledger.image.partition(tp) else { return };
         let is_unclean = state.leader_recovery_state == LeaderRecoveryState::Recovering;
         self.elected_uncleanly.extend(is_unclean.then_some(tp));
-        self.repairs.retain(|(id, of), _| *of != tp || (!is_unclean && state.replicas.contains(id)));
-    }
-
-    fn cluster_event(&mut self, event: &ClusterEvent) {
-        match event {
-            ClusterEvent::Corrupted { partition, .. } => drop(self.corrupted.insert(*partition)),
-            // A restart forgets the repairs.
-            ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => {
-                self.served.retain(|(id, _)| id.0 != *broker);
-                self.repairs.retain(|(id, _), _| id.0 != *broker);
-            }
-            _ => self.repairs.retain(|(id, _), _| !self.faults.has_disk_errors(*id)),
-        }
     }
 }
 
@@ -142,22 +87,19 @@ impl Check for QuarantineHasCause {
             AnyEvent::Replica(ReplicaEvent::Quarantined { partition, .. }) => {
                 self.check_cause(ledger, (broker, *partition))?
             }
-            AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => match action {
-                DirectoryAction::DuplicateQuarantined { .. } => check_duplicate(ledger, broker, *partition)?,
-                DirectoryAction::QuarantineDeleted => drop(self.repairs.remove(&(broker, *partition))),
-                _ => {}
-            },
+            AnyEvent::Replica(ReplicaEvent::Directory {
+                partition,
+                action: DirectoryAction::DuplicateQuarantined { .. },
+            }) => check_duplicate(ledger, broker, *partition)?,
             AnyEvent::Replica(
                 ReplicaEvent::BecameLeader { partition, .. } | ReplicaEvent::BecameFollower { partition, .. },
             ) => drop(self.served.insert((broker, *partition))),
-            AnyEvent::Log(LogEvent::Cleaned { partition, .. }) => drop(self.compacted.insert(*partition)),
-            AnyEvent::Simulator(event) => {
-                self.faults.observe(observed.at, event);
-                self.cluster_event(event);
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
+                self.served.retain(|(id, _)| id.0 != *broker);
             }
             _ => {}
         }
-        self.check_repairs(ledger)
+        Ok(())
     }
 }
 

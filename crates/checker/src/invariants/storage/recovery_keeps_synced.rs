@@ -65,7 +65,7 @@ impl Check for RecoveryKeepsSynced {
         }
         let lost_power = self.lost_power.contains(&(broker, *partition));
         let floor = if lost_power { replica.synced } else { replica.log_end_offset };
-        // Corruption in the part of the log that recovery checks looks like a torn write. A log that was being reset to
+        // A log that was being reset to
         // its leader's log start offset may have been emptied before a disk error interrupted the reset.
         let floor = if replica.emptying { Offset::ZERO } else { floor };
         // A write that failed below the reported log end went to a log that had just been truncated. If the truncation
@@ -76,19 +76,12 @@ impl Check for RecoveryKeepsSynced {
         } else {
             floor
         };
-        let explains = |corrupt: Offset| {
-            let begin = ledger.cleaned(*partition).map_or(corrupt, |cleaned| cleaned.removed_run_start(corrupt));
-            // A corrupt leader epoch makes the next batch look invalid.
-            let end = replica.log.at(corrupt).map_or(corrupt, Batch::end);
-            (begin..=end).contains(log_end_offset)
-        };
-        let floor = if ledger.corrupt_offsets(broker, *partition).any(explains) { Offset::ZERO } else { floor };
-        // Only the corrupt batch itself may be removed: the records after a gap must survive.
-        let start_of_removed = |end: Offset, corrupt: &Offset| match replica.log.at(*corrupt) {
-            Some(batch) if batch.end() >= end => batch.base_offset.min(end),
-            _ => end,
-        };
-        let floor = replica.found_corrupt.iter().rev().fold(floor, start_of_removed);
+        // Corrupt batches at the end look like a torn write. The intact records after any other must survive.
+        let before = replica.log.between(Offset::ZERO, floor).iter().rev();
+        let torn = before.take_while(|it| {
+            ledger.is_corrupt_at(broker, *partition, it.base_offset) || ledger.is_compacted_away(*partition, it)
+        });
+        let floor = torn.last().map_or(floor, |batch| batch.base_offset);
         // A log that is truncated there ends with the last batch that compaction retained.
         let floor = ledger.cleaned(*partition).map_or(floor, |cleaned| cleaned.removed_run_start(floor));
         if *log_end_offset < floor {
@@ -196,7 +189,7 @@ mod tests {
             let fixture = (0..3).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
             let fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(corrupt) });
             let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: false });
-            let fixture = fixture.log(1, LogEvent::Missing { partition, from: Offset(end), to: Offset(3) });
+            let fixture = fixture.log(1, LogEvent::Damaged { partition, from: Offset(end), to: Offset(3) });
             let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
             fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
         };

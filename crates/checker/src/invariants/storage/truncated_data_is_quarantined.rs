@@ -4,7 +4,7 @@
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
-use broker_event::{DirectoryAction, ReplicaEvent};
+use broker_event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -26,7 +26,7 @@ pub const INVARIANT: Invariant = Invariant {
 struct TruncatedDataIsQuarantined {
     /// The batches that were committed before unclean elections.
     committed: SortedMap<TopicPartition, SortedSet<BatchIdentity>>,
-    /// The intact batches that each broker has quarantined. A repair may fetch them again, and then start over.
+    /// The intact batches that each broker has quarantined.
     quarantined: SortedMap<(BrokerId, TopicPartition), SortedSet<BatchIdentity>>,
 }
 
@@ -109,11 +109,6 @@ impl Check for TruncatedDataIsQuarantined {
             let batches = replica.log.all().iter().filter(|batch| batch.base_offset >= from);
             let intact = batches.filter(|batch| !ledger.is_corrupt_at(broker, partition, batch.base_offset));
             self.quarantined.entry((broker, partition)).or_default().extend(intact.map(identity));
-        }
-        if let AnyEvent::Replica(ReplicaEvent::Directory { partition, action: DirectoryAction::QuarantineDeleted }) =
-            observed.event
-        {
-            self.quarantined.remove(&(broker, *partition));
         }
         Ok(())
     }

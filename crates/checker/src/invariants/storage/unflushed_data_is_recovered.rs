@@ -36,8 +36,8 @@ impl Check for UnflushedDataIsRecovered {
         // Recovery cannot scan records that compaction removed.
         let end =
             ledger.cleaned(*partition).map_or(*log_end_offset, |cleaned| cleaned.removed_run_start(*log_end_offset));
-        // The ranges that the log reports as missing count as scanned.
-        let scanned = || recovered.iter().chain(&replica.found_missing).copied();
+        // The ranges that the log reports as damaged count as scanned.
+        let scanned = || recovered.iter().chain(&replica.found_damaged).copied();
         // So do the gaps that it replicated from its leader.
         let never_written = |at: Offset| {
             let next = replica.log.between(at, Offset(i64::MAX)).first().map(|batch| batch.base_offset);
@@ -173,7 +173,7 @@ mod tests {
         let fixture = offsets.iter().fold(fixture, |fixture, offset| fixture.log(1, recovered(*offset)));
         let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));
         let fixture = missing.into_iter().fold(fixture, |fixture, at| {
-            fixture.log(1, LogEvent::Missing { partition, from: Offset(at), to: Offset(at + 1) })
+            fixture.log(1, LogEvent::Damaged { partition, from: Offset(at), to: Offset(at + 1) })
         });
         fixture.log(1, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 }).verdict
     }

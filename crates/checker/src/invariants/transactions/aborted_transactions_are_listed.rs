@@ -17,7 +17,7 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "aborted_transactions_are_listed",
     description: "49: a read_committed fetch lists exactly the aborted transactions in its batches",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

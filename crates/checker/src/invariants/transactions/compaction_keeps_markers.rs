@@ -16,7 +16,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "compaction_keeps_markers",
     description: "64: compaction stays below the last stable offset, and a marker outlives the records of its \
                   transaction",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<CompactionKeepsMarkers>(&[EventKind::Replica, EventKind::Log])
 };
 

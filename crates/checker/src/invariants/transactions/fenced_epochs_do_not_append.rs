@@ -13,7 +13,7 @@ use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "fenced_epochs_do_not_append",
     description: "42: a partition accepts nothing from a producer epoch after it has stored a higher one",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<FencedEpochsDoNotAppend>(&[EventKind::Replica])
 };
 

@@ -20,7 +20,7 @@ use transactions::metadata::TransactionState;
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_sequence",
     description: "38: a producer's committed batches have contiguous sequence numbers without duplicates",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateful::<ProducerSequence>(&[EventKind::Replica])
 };
 

@@ -16,7 +16,7 @@ use storage::{event::BatchKind, producer_state::ProducerEntry};
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_state_matches_log",
     description: "39: a leader's producer epochs, sequence numbers and open transactions equal a replay of its log",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
@@ -24,7 +24,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, producers, .. }) = observed.event else {
         return Ok(());
     };
-    let replica = ledger.replica(observed.broker, *partition).filter(|replica| replica.missing.is_empty());
+    let replica = ledger.replica(observed.broker, *partition).filter(|replica| replica.damaged.is_empty());
     let batches = replica.map_or(&[][..], |replica| replica.log.all());
     let in_transactions = batches.iter().filter(|batch| batch.kind != BatchKind::Plain);
     let last: SortedMap<ProducerId, &Batch> = in_transactions.map(|batch| (batch.producer_id, batch)).collect();

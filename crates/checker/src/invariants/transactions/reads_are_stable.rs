@@ -11,7 +11,7 @@ use broker_event::ReplicaEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_are_stable",
     description: "34, 49: a read_committed fetch ends at the last stable offset, which is that of the committed log",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

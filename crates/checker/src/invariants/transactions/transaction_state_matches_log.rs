@@ -16,7 +16,7 @@ use transactions::record::TransactionRecord;
 pub const INVARIANT: Invariant = Invariant {
     name: "transaction_state_matches_log",
     description: "59: a transaction coordinator loads the state that was written, with or without compaction",
-    exempts: ExemptionScope::ReplicaState,
+    exempts: ExemptionScope::Replica,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

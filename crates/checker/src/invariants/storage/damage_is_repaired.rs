@@ -1,0 +1,168 @@
+//! Pure. A replica rebuilds a log that it cannot use, without an operator, and the rebuilt log has the same batches as the
+//! old one (protocol-aware recovery, Alagappan et al., FAST 2018).
+//!
+//! - Damage that a broker has noticed is repaired, if each damaged batch is intact on a running replica.
+//! - A follower appends nothing to a log that it has compacted in favour of records that an unclean election has lost.
+
+use super::active_faults::ActiveFaults;
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::ledger::SECOND;
+use broker_event::{DirectoryAction, ReplicaEvent};
+use collections::{SortedMap, SortedSet};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use storage::event::{AppendOrigin, LogEvent};
+
+/// How long a repair may take without faults, in nanoseconds. A read from another replica may time out first.
+const REPAIR_MAX_NS: u64 = 20 * SECOND;
+/// The property that throttles repairs. Records may then arrive faster than they are copied.
+const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+
+/// Detects logs that are not rebuilt, or rebuilt with other batches.
+pub const INVARIANT: Invariant = Invariant {
+    name: "damage_is_repaired",
+    description: "133: a damaged or outdated log is rebuilt without an operator, and with the same batches",
+    exempts: ExemptionScope::Nothing,
+    precheck_kinds: &[EventKind::Replica],
+    ..Invariant::stateful::<DamageIsRepaired>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
+};
+
+type ReplicaId = (BrokerId, TopicPartition);
+
+#[derive(Default)]
+struct DamageIsRepaired {
+    faults: ActiveFaults,
+    /// The replicas that know of damage, each with the time since which it could be repaired, in nanoseconds.
+    damaged: SortedMap<ReplicaId, u64>,
+    /// The leader epoch and the original CRC of each batch of each future log, by base offset.
+    copies: SortedMap<ReplicaId, SortedMap<Offset, (LeaderEpoch, u32)>>,
+    /// For each log, an offset below which its cleaner has read all records before it removed some.
+    compacted_to: SortedMap<ReplicaId, Offset>,
+    /// The logs that have truncated such records.
+    outdated: SortedSet<ReplicaId>,
+}
+
+impl DamageIsRepaired {
+    fn forget(&mut self, is_gone: impl Fn(&ReplicaId) -> bool) {
+        self.damaged.retain(|id, _| !is_gone(id));
+        self.compacted_to.retain(|id, _| !is_gone(id));
+        self.outdated.retain(|id| !is_gone(id));
+    }
+
+    fn log_event(&mut self, ledger: &Ledger, id @ (broker, tp): ReplicaId, event: &LogEvent) -> Result<(), String> {
+        match event {
+            LogEvent::Damaged { .. } => drop(self.damaged.insert(id, ledger.now)),
+            LogEvent::Cleaned { batches, .. } => {
+                let last = batches.iter().flat_map(|batch| &batch.removed).max();
+                self.compacted_to.extend(last.map(|last| (id, last.plus(1))));
+            }
+            LogEvent::Truncated { to, .. } if self.compacted_to.get(&id) > Some(to) && ledger.has_loss(tp) => {
+                self.compacted_to.remove(&id);
+                self.outdated.insert(id);
+            }
+            LogEvent::Appended { origin, base_offset, .. } if self.outdated.remove(&id) => {
+                let has_records = ledger.replica(broker, tp).is_some_and(|it| {
+                    it.log
+                        .between(it.log_start_offset, *base_offset)
+                        .iter()
+                        .any(|batch| !ledger.is_compacted_away(tp, batch))
+                });
+                if *origin == AppendOrigin::Follower && has_records && !ledger.is_quorum_restored() {
+                    return Err(format!(
+                        "{tp}: broker {broker} continues a log that it compacted against lost records"
+                    ));
+                }
+            }
+            LogEvent::Restarted { .. } | LogEvent::Deleted { .. } | LogEvent::Failed { .. } => {
+                self.forget(|it| *it == id)
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
+        for (&(broker, tp), since) in &mut self.damaged {
+            if !ledger.is_repairable(broker, tp) || ledger.server_properties.contains(THROTTLE) {
+                *since = ledger.now;
+            }
+            if self.faults.fault_free_for(*since, ledger.now) > REPAIR_MAX_NS + ledger.failover_allowance {
+                return Err(format!(
+                    "{tp}: broker {broker} does not repair its log, although other replicas have the batches"
+                ));
+            }
+        }
+        // Later damage has to be noticed first.
+        self.damaged.retain(|(broker, tp), _| {
+            let replica = ledger.replica(*broker, *tp);
+            replica.is_some_and(|it| ledger.corrupt_offsets(*broker, *tp).any(|offset| offset >= it.log_start_offset))
+        });
+        Ok(())
+    }
+}
+
+impl Check for DamageIsRepaired {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(&ReplicaEvent::Directory { partition: tp, action: DirectoryAction::Rebuilt { .. } }) =
+            observed.event
+        else {
+            return Ok(());
+        };
+        let broker = observed.broker;
+        self.forget(|id| *id == (broker, tp));
+        let (copy, Some(old)) = (self.copies.remove(&(broker, tp)).unwrap_or_default(), ledger.replica(broker, tp))
+        else {
+            return Ok(());
+        };
+        let mut batches = old
+            .log
+            .all()
+            .iter()
+            .filter(|batch| batch.end() > old.log_start_offset && !ledger.is_compacted_away(tp, batch));
+        match batches.find(|batch| copy.get(&batch.base_offset) != Some(&(batch.leader_epoch, batch.crc))) {
+            Some(lost) => {
+                Err(format!("{tp}: broker {broker} rebuilds its log without its batch at offset {}", lost.base_offset))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let broker = observed.broker;
+        match observed.event {
+            AnyEvent::Log(event) => {
+                let tp = observed.event.replica_partition().expect("a log belongs to a partition");
+                self.log_event(ledger, (broker, tp), event)?;
+            }
+            AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition }) => {
+                self.damaged.entry((broker, *partition)).or_insert(ledger.now);
+            }
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
+                drop(self.outdated.remove(&(broker, *partition)))
+            }
+            AnyEvent::Simulator(ClusterEvent::FutureLog { event, .. }) => match *event {
+                LogEvent::Opened { partition, .. } => drop(self.copies.remove(&(broker, partition))),
+                LogEvent::Appended { partition, base_offset, leader_epoch, crc, .. } => {
+                    let crc = ledger.written_crc(partition, base_offset, crc);
+                    self.copies.entry((broker, partition)).or_default().insert(base_offset, (leader_epoch, crc));
+                }
+                _ => {}
+            },
+            AnyEvent::Simulator(event) => {
+                self.faults.observe(observed.at, event);
+                match event {
+                    // The disk may return without the compaction, or with other logs.
+                    ClusterEvent::Crashed { broker, power: true }
+                    | ClusterEvent::DiskReplaced { broker }
+                    | ClusterEvent::DiskChanged { broker, .. } => self.forget(|(id, _)| id.0 == *broker),
+                    ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => {
+                        self.damaged.retain(|(id, _), _| id.0 != *broker)
+                    }
+                    _ => {}
+                }
+            }
+            _ => {}
+        }
+        self.check_deadlines(ledger)
+    }
+}
