@@ -242,6 +242,13 @@ impl Partition {
             return Ok(ReplicationResult::default());
         }
         let truncation = decide(&TruncationView { log_end_offset: fetch_offset(&replica), log: &replica.log });
+        if matches!(truncation, Truncation::RestartAt(start) if start < replica.log.log_end_offset())
+            && replica.log.unconfirmed_batch().is_some()
+        {
+            // The leader has deleted what precedes the last batch, so it can compare only the leader epoch at the log end.
+            replica.log.confirm_last_batch();
+            return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
+        }
         let has_records = replica.log.size() > 0;
         // An empty log's high watermark is its start offset, and the log restarts below it if the leader's log starts
         // inside a batch. Records that the leader has deleted are not quarantined.

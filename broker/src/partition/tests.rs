@@ -430,7 +430,12 @@ fn follower_reports_corruption_when_last_leader_epoch_is_corrupt() {
         records[15] = 5;
         let append = |records: &[u8]| {
             let position = follower.partition.follower_position(LeaderEpoch(5)).unwrap();
-            let data = replicating::LeaderData { records, high_watermark: Offset(0), log_start_offset: Offset(0) };
+            let data = replicating::LeaderData {
+                records,
+                high_watermark: Offset(0),
+                log_start_offset: Offset(0),
+                compaction: Default::default(),
+            };
             follower.partition.append_as_follower(&position, &data).map(|result| result.is_current)
         };
         assert!(append(&records).unwrap());
@@ -464,14 +469,23 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
         follower.update(1, 0, 0, &[1, 2]);
         let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
         let records = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
-        let data =
-            replicating::LeaderData { records: &records, high_watermark: Offset(0), log_start_offset: Offset(0) };
+        let data = replicating::LeaderData {
+            records: &records,
+            high_watermark: Offset(0),
+            log_start_offset: Offset(0),
+            compaction: Default::default(),
+        };
         assert!(follower.partition.append_as_follower(&position, &data).unwrap().is_current);
         assert!(!follower.partition.append_as_follower(&position, &data).unwrap().is_current, "duplicate response");
         let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
         assert_eq!(position.fetch_offset, Offset(1));
         follower.update(3, 1, 1, &[2, 3]);
-        let late = replicating::LeaderData { records: &[], high_watermark: Offset(1), log_start_offset: Offset(0) };
+        let late = replicating::LeaderData {
+            records: &[],
+            high_watermark: Offset(1),
+            log_start_offset: Offset(0),
+            compaction: Default::default(),
+        };
         assert!(!follower.partition.append_as_follower(&position, &late).unwrap().is_current, "stale leader epoch");
         assert_eq!(follower.partition.status().high_watermark, Offset(0));
         assert_eq!(follower.partition.follower_position(LeaderEpoch(0)), None::<FollowerPosition>);

@@ -315,13 +315,14 @@ impl TestCluster {
                     let local: Option<EpochEnd> = view.epoch_end(leader.leader_epoch);
                     Truncation::To(truncation::truncate_to(leader, local, view.log_end_offset))
                 };
-                node.partition.truncate(&requested, None, truncation).unwrap()
+                node.partition.truncate(&requested, truncation).unwrap()
             }
             None => {
                 let data = LeaderData {
                     records: &records,
                     high_watermark: fetched.high_watermark,
                     log_start_offset: fetched.log_start_offset,
+                    compaction: Default::default(),
                 };
                 let appended = node.partition.append_as_follower(&requested, &data);
                 // The log rejects appends until a truncation is durable. The next fetch returns the same records.

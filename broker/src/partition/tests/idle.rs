@@ -113,7 +113,12 @@ fn watch_of_follower_ends_when_position_changes() {
         let watch = |position| fixture.partition.watch(IdleCondition::Follower(position), &changes);
         assert!(watch(FollowerPosition { fetch_offset: Offset(1), ..position }).is_none());
         let _watch = watch(position).unwrap();
-        let nothing = LeaderData { records: &[], high_watermark: Offset(0), log_start_offset: Offset(0) };
+        let nothing = LeaderData {
+            records: &[],
+            high_watermark: Offset(0),
+            log_start_offset: Offset(0),
+            compaction: Default::default(),
+        };
         fixture.partition.append_as_follower(&position, &nothing).unwrap();
         assert_eq!(changes.take(), []);
         fixture.update(3, 1, 1, &[2, 3]);

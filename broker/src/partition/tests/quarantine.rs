@@ -14,7 +14,12 @@ async fn follower() -> Fixture {
     follower.update(1, 0, 0, &[1, 2]);
     let position = follower.partition.follower_position(LeaderEpoch(0)).unwrap();
     let records = leader.fetch(2, 0).records.unwrap().slice.read().unwrap();
-    let data = LeaderData { records: &records, high_watermark: Offset(2), log_start_offset: Offset(0) };
+    let data = LeaderData {
+        records: &records,
+        high_watermark: Offset(2),
+        log_start_offset: Offset(0),
+        compaction: Default::default(),
+    };
     assert!(follower.partition.append_as_follower(&position, &data).unwrap().is_current);
     follower.update(3, 1, 1, &[3]);
     follower
@@ -23,7 +28,7 @@ async fn follower() -> Fixture {
 /// Requests a truncation as a fetch response would, and returns the resulting log end offset.
 fn truncate(fixture: &Fixture, to: i64) -> i64 {
     let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
-    fixture.partition.truncate(&position, None, |_| Truncation::To(Offset(to))).unwrap();
+    fixture.partition.truncate(&position, |_| Truncation::To(Offset(to))).unwrap();
     fixture.partition.status().log_end_offset.0
 }
 
@@ -84,7 +89,7 @@ fn follower_quarantines_nothing_when_empty_log_restarts_at_lower_offset() {
         // The leader's log starts at 15, inside a batch that starts at 10.
         for start in [Offset(15), Offset(10)] {
             let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
-            fixture.partition.truncate(&position, None, |_| Truncation::RestartAt(start)).unwrap();
+            fixture.partition.truncate(&position, |_| Truncation::RestartAt(start)).unwrap();
             wait_for_copy().await;
             assert_eq!((fixture.partition.status().log_end_offset, strays(&fixture)), (start, 0));
         }
@@ -117,16 +122,21 @@ fn follower_quarantines_after_unclean_election_when_last_epoch_is_corrupt() {
 }
 
 #[test]
-fn replica_keeps_records_predating_unclean_election_after_following_new_leader() {
+fn replica_keeps_records_predating_unclean_election_until_it_follows_new_leader() {
     run(|| async {
         let fixture = follower().await;
         assert!(!fixture.partition.predates_unclean_election());
         elect_uncleanly(&fixture);
         assert!(fixture.partition.predates_unclean_election());
         let position = fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
-        let data = LeaderData { records: &[], high_watermark: Offset(4), log_start_offset: Offset(0) };
+        let data = LeaderData {
+            records: &[],
+            high_watermark: Offset(4),
+            log_start_offset: Offset(0),
+            compaction: Default::default(),
+        };
         assert!(fixture.partition.append_as_follower(&position, &data).unwrap().is_current);
-        assert!(fixture.partition.predates_unclean_election(), "the leader may have a gap below the fetch offset");
+        assert!(!fixture.partition.predates_unclean_election());
     });
 }
 
@@ -230,7 +240,12 @@ fn follower_keeps_last_batch_of_unconfirmed_epoch_only_if_leader_has_it() {
             fixture.update(1, 1, 1, &[1]);
             let position = || fixture.partition.follower_position(LeaderEpoch(1)).unwrap();
             assert_eq!((position().fetch_offset, position().last_fetched_epoch), (Offset(1), Some(LeaderEpoch(0))));
-            let data = LeaderData { records, high_watermark: Offset(high_watermark), log_start_offset: Offset(0) };
+            let data = LeaderData {
+                records,
+                high_watermark: Offset(high_watermark),
+                log_start_offset: Offset(0),
+                compaction: Default::default(),
+            };
             fixture.partition.append_as_follower(&position(), &data).unwrap();
             assert_eq!((position().fetch_offset.0, fixture.partition.status().log_end_offset.0), expected);
         }

@@ -11,7 +11,12 @@ const READER: FetchOrigin = FetchOrigin::Consumer { isolation: IsolationLevel::R
 
 fn replicate(fixture: &Fixture, records: &[u8], high_watermark: i64) {
     let position = fixture.partition.follower_position(LeaderEpoch(0)).unwrap();
-    let data = LeaderData { records, high_watermark: Offset(high_watermark), log_start_offset: Offset(0) };
+    let data = LeaderData {
+        records,
+        high_watermark: Offset(high_watermark),
+        log_start_offset: Offset(0),
+        compaction: Default::default(),
+    };
     assert!(fixture.partition.append_as_follower(&position, &data).unwrap().is_current);
 }
 
@@ -106,7 +111,7 @@ fn replica_rebuilds_transaction_index_when_fetch_finds_it_corrupt() {
             let failed = Err(ErrorCode::KafkaStorageError);
             assert_eq!(fetch(), failed);
             assert_eq!(fetch(), if is_marker_corrupt { failed } else { Ok(vec![(PRODUCER.id, Offset(0))]) });
-            assert_eq!((fixture.partition.is_corrupt(), fixture.partition.is_offline()), (is_marker_corrupt, false));
+            assert_eq!((fixture.partition.is_damaged(), fixture.partition.is_offline()), (is_marker_corrupt, false));
         });
     }
 }

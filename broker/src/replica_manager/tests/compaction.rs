@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::partition::replicating::LeaderData;
-use crate::partition::state::Truncation;
 use crate::partition::transactions::TransactionMarker;
 use crate::report;
 use metadata::record::ConfigResource;
 use protocol::ids::CoordinatorEpoch;
+use protocol::internal::{CompactionState, Expiry};
 use protocol::record_batch::{HEADER_BYTES, batches, crc32c};
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};
 
@@ -154,7 +154,7 @@ fn cleaner_compacts_log_after_rebuilding_corrupt_transaction_index() {
         assert!(fixture.disk.corrupt(&index, simulated::FileCorruption::FlipBit { position: 9, bit: 0 }));
         for is_compacted in [false, true] {
             fixture.partitions().compact_due_logs().await;
-            assert_eq!((partition.first_dirty_offset().is_some(), partition.is_corrupt()), (is_compacted, false));
+            assert_eq!((partition.first_dirty_offset().is_some(), partition.is_damaged()), (is_compacted, false));
         }
     });
 }
@@ -250,255 +250,74 @@ fn tombstone_expires_only_when_all_replicas_are_in_sync() {
     });
 }
 
-/// Restarts the broker as a follower of broker 2, without the segment at `lost` if there is one.
-async fn restart_as_follower(fixture: &mut Fixture, lost: Option<i64>) -> Arc<Partition> {
-    fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
-    if let Some(base) = lost {
-        Disk::simulated(fixture.disk.clone()).remove_file(&format!("orders-0/{base:020}.log")).unwrap();
-    }
-    fixture.start().await;
-    fixture.publish(&[leader_change(1, Some(2), &[2])]);
-    fixture.register();
-    time::sleep(Duration::from_secs(1)).await;
-    fixture.partitions().get(tp(1)).unwrap()
-}
-
 /// Answers a follower's fetch with one record at `offset`, and returns the resulting log end offset.
-async fn receive(partition: &Arc<Partition>, offset: i64) -> i64 {
+async fn receive(partition: &Arc<Partition>, offset: i64, compaction: CompactionState) -> i64 {
     let position = partition.follower_position(partition.status().leader_epoch).unwrap();
     let mut records = keyed_batch(0, Some(b"value"));
     protocol::record_batch::patch(&mut records, Offset(offset), LeaderEpoch(0));
-    let data = LeaderData { records: &records, high_watermark: Offset(60), log_start_offset: Offset(0) };
-    partition.append_as_follower(&position, &data).unwrap();
-    time::sleep(Duration::from_secs(1)).await;
+    let data = LeaderData {
+        records: &records,
+        high_watermark: Offset(60),
+        log_start_offset: Offset(0),
+        compaction: Default::default(),
+    };
+    // The first response only makes the follower record the state.
+    for _ in 0..2 {
+        let _ = partition.append_as_follower(&position, &LeaderData { compaction, ..data });
+        time::sleep(Duration::from_secs(1)).await;
+    }
     partition.status().log_end_offset.0
 }
 
-#[test]
-fn follower_replicates_compacted_log_from_its_start_when_leader_has_cleaned_lost_records() {
-    run(|| async {
-        let (mut fixture, _) = compacted(1).await;
-        let partition = restart_as_follower(&mut fixture, Some(5)).await;
-        assert_eq!(receive(&partition, 50).await, 0);
-        assert_eq!(receive(&partition, 50).await, 51);
-        assert_eq!(receive(&partition, 55).await, 56);
-    });
-}
-
-#[test]
-fn follower_keeps_start_of_compacted_log_until_leader_sends_cleaned_records() {
-    run(|| async {
-        let (mut fixture, _) = compacted(1).await;
-        let partition = restart_as_follower(&mut fixture, Some(5)).await;
-        assert_eq!(receive(&partition, 5).await, 5);
-        assert_eq!(receive(&partition, 5).await, 6);
-        fixture.publish(&[set("cleanup.policy", "delete")]);
-        let partition = restart_as_follower(&mut fixture, None).await;
-        assert_eq!(receive(&partition, 6).await, 7);
-        assert_eq!(receive(&partition, 9).await, 0);
-    });
-}
-
-fn is_repairing(partition: &Partition) -> bool {
-    partition.move_source().unwrap().is_repairing
-}
-
-/// Elects `leader` with `isr`. Unlike [`leader_change`], this is always a clean election.
-fn clean_election(leader: i32, isr: &[i32]) -> Record {
-    let mut change = leader_change(1, Some(leader), isr);
-    if let Record::PartitionChange { leader_recovery_state, .. } = &mut change {
-        *leader_recovery_state = Some(LeaderRecoveryState::Recovered);
-    }
-    change
+fn expired(below: i64, id: u64) -> CompactionState {
+    CompactionState { compacted_below: Offset(50), expiry: Expiry { below: Offset(below), id } }
 }
 
 /// Returns a follower of broker 2 that started empty, is outside the ISR and has fetched offset 0.
-async fn copying(directories: u64) -> (Fixture, Arc<Partition>) {
+async fn copying() -> (Fixture, Arc<Partition>) {
     let mut fixture = Fixture::new();
-    fixture.other_disks = (2..=directories).map(simulated::SimDisk::new).collect();
     fixture.start().await;
     fixture.register();
     fixture.publish(&[set("cleanup.policy", "compact")]);
     fixture.create_topic(1, 2);
     time::sleep(Duration::from_secs(1)).await;
     let partition = fixture.partitions().get(tp(1)).unwrap();
-    assert_eq!(receive(&partition, 0).await, 1);
+    assert_eq!(receive(&partition, 0, expired(9, 1)).await, 1);
     (fixture, partition)
 }
 
 #[test]
-fn follower_that_started_empty_starts_again_when_another_leader_sends_cleaned_records() {
-    run(|| async {
-        let (mut fixture, partition) = copying(1).await;
-        assert_eq!(receive(&partition, 5).await, 6);
-        fixture.publish(&[with_replicas(clean_election(3, &[2, 3]), &[1, 2, 3])]);
-        assert_eq!(receive(&partition, 6).await, 7);
-        assert_eq!(receive(&partition, 9).await, 0);
-        assert_eq!([receive(&partition, 4).await, receive(&partition, 9).await], [5, 10]);
-    });
-}
-
-#[test]
-fn partial_copy_continues_from_same_leader_after_restart_and_new_epoch() {
-    run(|| async {
-        let (mut fixture, _) = copying(1).await;
-        fixture.publish(&[clean_election(2, &[2])]);
-        let partition = restart_as_follower(&mut fixture, None).await;
-        assert_eq!(receive(&partition, 9).await, 10);
-    });
-}
-
-#[test]
-fn adding_replica_that_was_in_sync_keeps_compacted_log_unless_it_missed_changes() {
-    for (changes, end) in [(1, 10), (2, 0)] {
+fn partial_copy_continues_after_restart_unless_other_tombstones_have_expired_ahead_of_it() {
+    for (leader, continues) in
+        [(expired(9, 1), true), (expired(1, 2), true), (expired(2, 2), false), (expired(9, 2), false)]
+    {
         run(move || async move {
-            let (mut fixture, partition) = copying(1).await;
-            fixture.publish(&[clean_election(2, &[1, 2])]);
-            assert!(!is_repairing(&partition), "the copy is complete without another fetch");
-            let mut change = clean_election(2, &[2]);
-            if let Record::PartitionChange { adding_replicas, .. } = &mut change {
-                *adding_replicas = Some(vec![LOCAL]);
-            }
-            fixture.publish(&vec![change; changes]);
-            assert_eq!(receive(&partition, 9).await, end);
+            let (mut fixture, _) = copying().await;
+            fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+            fixture.start().await;
+            fixture.register();
+            let partition = fixture.partitions().get(tp(1)).unwrap();
+            assert_eq!(receive(&partition, 20, leader).await, if continues { 21 } else { 1 }, "{leader:?}");
+            assert_eq!(partition.needs_repair(), !continues);
         });
     }
-}
-
-#[test]
-fn replica_that_missed_changes_keeps_compacted_log_only_if_its_directory_is_assigned() {
-    for (is_assigned, end) in [(true, 10), (false, 0)] {
-        run(move || async move {
-            let (mut fixture, partition) = copying(1).await;
-            fixture.publish(&[clean_election(2, &[1, 2])]);
-            let directory = if is_assigned { fixture.partitions().directories[0].id } else { DirectoryId::ZERO };
-            let TopicPartition { topic_id, partition: index } = partition.id();
-            let assignment = Record::ReplicaDirectory { topic_id, partition: index, broker_id: LOCAL, directory };
-            fixture.publish(&[clean_election(2, &[2]), clean_election(2, &[2]), assignment]);
-            assert_eq!(receive(&partition, 9).await, end);
-        });
-    }
-}
-
-#[test]
-fn partial_copy_starts_again_without_quarantine_after_missed_changes() {
-    run(|| async {
-        let (mut fixture, partition) = copying(1).await;
-        fixture.publish(&[clean_election(2, &[2]), clean_election(2, &[2])]);
-        assert_eq!(receive(&partition, 9).await, 0);
-        assert!(!fixture.disk.files().iter().any(|path| path.contains("stray")));
-    });
-}
-
-#[test]
-fn follower_in_isr_never_empties_compacted_log() {
-    run(|| async {
-        let (mut fixture, partition) = copying(1).await;
-        // A reassignment that waits for another replica still lists this one as adding.
-        let mut change = clean_election(2, &[1, 2]);
-        if let Record::PartitionChange { adding_replicas, .. } = &mut change {
-            *adding_replicas = Some(vec![LOCAL]);
-        }
-        fixture.publish(&[change]);
-        assert_eq!(receive(&partition, 9).await, 10);
-    });
-}
-
-#[test]
-fn partial_copy_keeps_its_marker_when_it_moves_to_another_directory() {
-    run(|| async {
-        let (mut fixture, partition) = copying(2).await;
-        fixture.partitions().start_move(partition.clone(), 1);
-        for _ in 0..2 {
-            time::sleep(Duration::from_secs(1)).await;
-            moving::publish_assignments(&mut fixture);
-        }
-        assert_eq!((partition.directory(), is_repairing(&partition)), (1, true));
-        assert!(partition.move_source().unwrap().origin.is_some());
-    });
-}
-
-#[test]
-fn follower_on_full_disk_truncates_to_gap_only_with_two_other_copies() {
-    for (isr, is_kept) in [(&[2][..], true), (&[2, 3], false)] {
-        run(move || async move {
-            let (mut fixture, _) = compacted(1).await;
-            fixture.publish(&[set("cleanup.policy", "delete"), with_replicas(clean_election(1, &[1, 2]), &[1, 2, 3])]);
-            // The repair of a log that was ever compactable begins with a write.
-            Disk::simulated(fixture.disk.clone()).remove_file("orders-0/compactable").unwrap();
-            let partition = restart_as_follower(&mut fixture, Some(5)).await;
-            fixture.publish(&[clean_election(2, isr)]);
-            fixture.disk.set_faults(simulated::DiskFaults { no_space: true, ..Default::default() });
-            receive(&partition, 5).await;
-            assert_eq!(fixture.disk.files().contains(&format!("orders-0/{:020}.log", 15)), is_kept);
-        });
-    }
-}
-
-/// Requests a truncation as a fetch response would, and waits for the quarantine that it may start.
-async fn request_truncation(partition: &Arc<Partition>, truncation: Truncation, leader_end: i64) {
-    let position = partition.follower_position(partition.status().leader_epoch).unwrap();
-    partition.truncate(&position, Some(Offset(leader_end)), |_| truncation).unwrap();
-    time::sleep(Duration::from_secs(1)).await;
-}
-
-/// Ends the finished repairs, and returns whether quarantined data remains.
-async fn keeps_stray(fixture: &Fixture) -> bool {
-    fixture.partitions().finish_repairs(0).await;
-    fixture.directories().iter().any(|name| name.ends_with("-stray"))
-}
-
-#[test]
-fn records_quarantined_at_log_restart_are_deleted_after_repair_only_if_leader_has_them() {
-    // The log ends at offset 60. Its gap starts at offset 5, where the high watermark stops.
-    let cases = [(7, 60, false, false), (7, 59, false, true), (7, 60, true, true), (3, 60, false, true)];
-    for (start, end, is_unclean, is_kept) in cases {
-        run(move || async move {
-            let (mut fixture, _) = compacted(1).await;
-            if !is_unclean {
-                fixture.publish(&[clean_election(1, &[1, 2])]);
-            }
-            let partition = restart_as_follower(&mut fixture, Some(5)).await;
-            for _ in 0..2 {
-                request_truncation(&partition, Truncation::RestartAt(Offset(start)), end).await;
-            }
-            assert_eq!(receive(&partition, start).await, start);
-            assert!(!partition.is_missing_records());
-            assert!(keeps_stray(&fixture).await, "the replica is not in the ISR yet");
-            fixture.publish(&[clean_election(2, &[1, 2])]);
-            assert_eq!(keeps_stray(&fixture).await, is_kept, "leader has {start}..{end}, unclean: {is_unclean}");
-        });
-    }
-}
-
-#[test]
-fn follower_quarantines_again_when_copy_after_gap_was_deleted_without_truncation() {
-    run(|| async {
-        let (mut fixture, _) = compacted(1).await;
-        fixture.publish(&[clean_election(1, &[1, 2])]);
-        let partition = restart_as_follower(&mut fixture, Some(5)).await;
-        request_truncation(&partition, Truncation::RestartAt(Offset(7)), 60).await;
-        let position = partition.follower_position(partition.status().leader_epoch).unwrap();
-        assert!(partition.skip_deleted_gap(&position, Offset(10)).unwrap());
-        fixture.publish(&[clean_election(2, &[1, 2])]);
-        assert!(!keeps_stray(&fixture).await);
-        fixture.publish(&[with_replicas(leader_change(1, Some(3), &[3]), &[1, 2, 3])]);
-        time::sleep(Duration::from_secs(1)).await;
-        request_truncation(&partition, Truncation::To(Offset(12)), 12).await;
-        assert!(keeps_stray(&fixture).await);
-    });
 }
 
 #[test]
 fn follower_accepts_gap_wider_than_segment_only_below_high_watermark() {
     run(|| async {
-        let (_fixture, partition) = copying(1).await;
+        let (_fixture, partition) = copying().await;
         let position = partition.follower_position(partition.status().leader_epoch).unwrap();
         let (mut records, offset) = (keyed_batch(0, Some(b"value")), Offset(1 << 40));
         protocol::record_batch::patch(&mut records, offset, LeaderEpoch(0));
         for (high_watermark, end) in [(Offset(60), Offset(1)), (offset, offset.plus(1))] {
-            let data = LeaderData { records: &records, high_watermark, log_start_offset: Offset(0) };
-            let _ = partition.append_as_follower(&position, &data);
+            let data = LeaderData {
+                records: &records,
+                high_watermark,
+                log_start_offset: Offset(0),
+                compaction: Default::default(),
+            };
+            let _ = partition.append_as_follower(&position, &LeaderData { compaction: expired(9, 1), ..data });
             assert_eq!(partition.status().log_end_offset, end);
         }
     });
@@ -554,7 +373,7 @@ fn undecodable_batch_does_not_make_log_uncleanable() {
         (0..60).for_each(|at| append_keyed(&partition, at % 4));
         fixture.partitions().compact_due_logs().await;
         assert_eq!(metric(&fixture, "uncleanable_partitions_count"), Some(0.0));
-        assert!(partition.due_compaction().is_none() && !partition.is_corrupt());
+        assert!(partition.due_compaction().is_none() && !partition.is_damaged());
     });
 }
 
@@ -573,7 +392,7 @@ fn cleaner_reports_uncleanable_log_and_does_not_retry() {
         assert!(metric(&fixture, "max_dirty_percent").unwrap() > 99.0);
         assert_eq!(metric(&fixture, "uncleanable_partitions_count"), Some(1.0));
         assert!(metric(&fixture, "uncleanable_bytes").unwrap() > 60.0 * 70.0);
-        assert!(partition.due_compaction().is_some() && !partition.is_corrupt(), "the replica stays usable");
+        assert!(partition.due_compaction().is_some() && !partition.is_damaged(), "the replica stays usable");
         time::sleep(Duration::from_secs(2)).await;
         fixture.partitions().compact_due_logs().await;
         assert_eq!((metric(&fixture, "max_dirty_percent"), metric(&fixture, "recopy_percent")), (Some(0.0), None));

@@ -5,6 +5,7 @@ use crate::partition::fetching::{FetchAttempt, FetchError, FetchLimits, LogReadR
 use crate::partition::state::{FetchOrigin, FetchPosition, IsolationLevel};
 use futures_util::FutureExt;
 use metadata::record::ConfigResource;
+use protocol::internal::{DamageReport, RepairStatus};
 use simulated::FileCorruption;
 
 /// The first segment of topic 1.
@@ -36,15 +37,6 @@ async fn corrupt_leader() -> (Fixture, Arc<Partition>) {
     (fixture, partition)
 }
 
-fn follow_broker_2(fixture: &mut Fixture) {
-    fixture.publish(&[leader_change(1, Some(2), &[2])]);
-}
-
-fn lost_assignment() -> Record {
-    let TopicPartition { topic_id, partition } = tp(1);
-    Record::ReplicaDirectory { topic_id, partition, broker_id: LOCAL, directory: DirectoryId::LOST }
-}
-
 /// Returns the directory assignments that the broker has queued for the controller since the last call.
 fn sent_assignments(fixture: &mut Fixture) -> Vec<DirectoryId> {
     let assignments = &mut fixture.channels.as_mut().expect("the broker is started").assignments;
@@ -58,72 +50,78 @@ async fn settle() {
 #[test]
 fn fetch_returns_valid_batches_before_corrupt_one() {
     run(|| async {
-        let (mut broker, partition) = corrupt_leader().await;
+        let (broker, partition) = corrupt_leader().await;
         let records = read(&partition, 0).expect("two batches are valid").records.expect("records");
         assert_eq!((records.next_offset, records.slice.length), (Offset(2), 2 * 73));
-        assert_eq!(sent_assignments(&mut broker), [DirectoryId::LOST]);
+        assert!(partition.is_damaged());
         // The base offset of the second batch becomes 3. The CRC does not cover that field.
         broker.disk.corrupt(FIRST_SEGMENT, FileCorruption::FlipBit { position: 73 + 7, bit: 1 });
         assert_eq!(read(&partition, 0).expect("one batch is valid").records.expect("records").next_offset, Offset(1));
     });
 }
 
-#[test]
-fn corrupt_leader_serves_valid_batches_and_reports_corruption_once_per_second() {
-    run(|| async {
-        let (mut fixture, partition) = corrupt_leader().await;
-        for _ in 0..2 {
-            for _ in 0..5 {
-                let rejected = read(&partition, 2).expect_err("the batch is corrupt");
-                assert_eq!(rejected.error_code(), ErrorCode::KafkaStorageError);
-            }
-            assert_eq!(sent_assignments(&mut fixture), [DirectoryId::LOST]);
-            time::sleep(Duration::from_secs(1)).await;
-        }
-        assert!(partition.status().is_leader);
-        append(&partition);
-        assert!(read(&partition, 58).expect("the last segment is intact").records.is_some());
-        assert!(sent_assignments(&mut fixture).is_empty() && fixture.partitions().failed_directories().is_empty());
-    });
+/// Lets the repair of a replica run, and returns what it then reports.
+async fn repair(fixture: &Fixture, partition: &Arc<Partition>) -> Option<DamageReport> {
+    fixture.partitions().start_rebuild(partition);
+    time::sleep(Duration::from_secs(2)).await;
+    partition.damage_report()
+}
+
+fn waiting(status: RepairStatus, is_read_only: bool) -> Option<DamageReport> {
+    Some(DamageReport { offsets: [(2, 3)].map(|(from, to)| Offset(from)..Offset(to)).into(), is_read_only, status })
 }
 
 #[test]
-fn corrupt_replica_is_rebuilt_after_leader_failover() {
+fn only_replica_serves_other_records_and_keeps_damage_until_operator_accepts_loss() {
     run(|| async {
         let (mut fixture, partition) = corrupt_leader().await;
-        read(&partition, 2).expect_err("the batch is corrupt");
-        // The broker may receive the two changes in separate metadata updates.
-        fixture.publish(&[lost_assignment()]);
-        assert!(partition.status().is_leader);
-        sent_assignments(&mut fixture);
-        follow_broker_2(&mut fixture);
-        settle().await;
-        let recreated = fixture.partitions().get(tp(1)).expect("the replica has a new log");
-        assert!(!Arc::ptr_eq(&recreated, &partition) && recreated.status().log_end_offset == Offset(0));
-        assert_eq!(sent_assignments(&mut fixture), fixture.partitions().online_directories());
+        assert_eq!(read(&partition, 2).unwrap_err().error_code(), ErrorCode::KafkaStorageError);
+        assert_eq!(repair(&fixture, &partition).await, waiting(RepairStatus::NoIntactCopy, false));
+        append(&partition);
+        assert_eq!([1, 2, 3, 60].map(|offset| read(&partition, offset).is_ok()), [true, false, true, true]);
+        assert!(sent_assignments(&mut fixture).is_empty() && fixture.partitions().failed_directories().is_empty());
+
+        partition.accept_data_loss().unwrap();
+        assert_eq!(repair(&fixture, &partition).await, None);
+        let records = read(&partition, 0).unwrap().records.unwrap().slice.read().unwrap();
+        let counts = protocol::record_batch::batches(&records).map(|batch| batch.unwrap().0.record_count);
+        assert_eq!(counts.take(4).collect::<Vec<_>>(), [1, 1, 0, 1]);
+        append(&partition);
+        assert_eq!(partition.status().log_end_offset, Offset(62));
         let directories = fixture.directories();
         assert!(directories.len() == 2 && directories[1].ends_with("-stray"), "{directories:?}");
-        // The broker repeats the assignment until the metadata shows it, and keeps the new log.
-        follow_broker_2(&mut fixture);
-        settle().await;
-        assert_eq!(sent_assignments(&mut fixture), fixture.partitions().online_directories());
-        assert!(Arc::ptr_eq(&recreated, &fixture.partitions().get(tp(1)).expect("the replica is still hosted")));
     });
 }
 
 #[test]
-fn corrupt_replica_is_rebuilt_after_restart_when_broker_stops_before_failover() {
+fn damage_that_recovery_finds_keeps_later_records_and_makes_log_read_only() {
+    run(|| async {
+        let (mut fixture, _) = corrupt_leader().await;
+        fixture.partitions().shutdown(None).await;
+        storage::directory::mark_unrecovered(&Disk::simulated(fixture.disk.clone()), "orders-0").unwrap();
+        fixture.start().await;
+        fixture.register();
+        let partition = fixture.await_leader(1).await;
+        assert_eq!(repair(&fixture, &partition).await, waiting(RepairStatus::NoIntactCopy, true));
+        assert!(try_append(&partition).is_err() && read(&partition, 59).unwrap().records.is_some());
+        partition.accept_data_loss().unwrap();
+        assert_eq!(repair(&fixture, &partition).await, None);
+        append(&partition);
+    });
+}
+
+#[test]
+fn repair_resumes_after_restart() {
     run(|| async {
         let (mut fixture, partition) = corrupt_leader().await;
-        read(&partition, 2).expect_err("the batch is corrupt");
-        fixture.partitions().shutdown(None).await;
+        read(&partition, 2).unwrap_err();
+        repair(&fixture, &partition).await;
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+        time::sleep(Duration::from_secs(2)).await;
         fixture.start().await;
-        fixture.publish(&[lost_assignment()]);
-        follow_broker_2(&mut fixture);
         fixture.register();
-        settle().await;
-        let recreated = fixture.partitions().get(tp(1)).expect("the replica has a new log");
-        assert_eq!(recreated.status().log_end_offset, Offset(0));
+        let partition = fixture.await_leader(1).await;
+        assert_eq!(repair(&fixture, &partition).await, waiting(RepairStatus::NoIntactCopy, false));
     });
 }
 
@@ -201,40 +199,6 @@ fn removed_replica_is_quarantined_after_unclean_election() {
             assert_eq!(directories.iter().any(|name| name.ends_with("-stray")), kept, "{directories:?}");
         });
     }
-}
-
-#[test]
-fn corrupt_log_on_full_disk_is_kept_and_repaired_at_next_start() {
-    run(|| async {
-        let (mut fixture, partition) = corrupt_leader().await;
-        read(&partition, 2).expect_err("the batch is corrupt");
-        fixture.partitions().shutdown(None).await;
-        fixture.disk.set_faults(simulated::DiskFaults { no_space: true, ..Default::default() });
-        fixture.start().await;
-        fixture.publish(&[leader_change(1, None, &[])]);
-        fixture.register();
-        time::sleep(Duration::from_secs(15)).await;
-        assert!(fixture.partitions().get(tp(1)).is_none() && fixture.partitions().online_directories().len() == 1);
-        let without_log = fixture.partitions().without_log();
-        assert_eq!(
-            without_log.into_iter().collect::<Vec<_>>(),
-            [(tp(1), true)],
-            "the log has records and awaits repair"
-        );
-        // The disk has space again, but a clean shutdown file would wrongly cover this log.
-        fixture.disk.set_faults(simulated::DiskFaults::default());
-        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
-        assert!(!has_file(&fixture, ".kafka_cleanshutdown"));
-        // Wait until the pending retries have ended.
-        time::sleep(Duration::from_secs(15)).await;
-        fixture.disk.set_faults(simulated::DiskFaults::default());
-        fixture.start().await;
-        fixture.register();
-        settle().await;
-        let repaired = fixture.partitions().get(tp(1)).expect("the log is open again");
-        assert_eq!(repaired.status().log_end_offset, Offset(60));
-        assert!(repaired.is_missing_records());
-    });
 }
 
 fn has_file(fixture: &Fixture, name: &str) -> bool {
@@ -316,64 +280,5 @@ fn load_keeps_records_when_log_start_checkpoint_has_flipped_bit() {
         fixture.start().await;
         let status = fixture.partitions().replicas.lock().unclaimed[&tp(1)].status();
         assert_eq!((status.log_start_offset, status.log_end_offset), (Offset(0), Offset(5)));
-    });
-}
-
-/// Returns a broker that has just quarantined its corrupt log of topic 1, after a clean or an unclean election of
-/// broker 2.
-async fn replacing_corrupt_log(is_unclean: bool, no_space: bool) -> Fixture {
-    let (mut fixture, partition) = corrupt_leader().await;
-    read(&partition, 2).expect_err("the batch is corrupt");
-    let mut election = leader_change(1, Some(2), &[2]);
-    if let Record::PartitionChange { leader_recovery_state, .. } = &mut election {
-        *leader_recovery_state = is_unclean.then_some(LeaderRecoveryState::Recovering);
-    }
-    fixture.publish(&[lost_assignment(), election]);
-    fixture.disk.set_faults(simulated::DiskFaults { no_space, ..Default::default() });
-    settle().await;
-    fixture
-}
-
-fn has_stray(fixture: &Fixture) -> bool {
-    fixture.directories().iter().any(|name| name.ends_with("-stray"))
-}
-
-#[test]
-fn corrupt_log_is_deleted_when_replica_rejoins_isr_unless_election_was_unclean() {
-    for is_unclean in [false, true] {
-        run(move || async move {
-            let mut fixture = replacing_corrupt_log(is_unclean, false).await;
-            fixture.partitions().finish_repairs(0).await;
-            assert!(has_stray(&fixture), "the leader's log may be corrupt too");
-            fixture.publish(&[leader_change(1, Some(2), &[1, 2])]);
-            fixture.partitions().finish_repairs(0).await;
-            assert_eq!(has_stray(&fixture), is_unclean);
-        });
-    }
-}
-
-#[test]
-fn corrupt_log_is_deleted_for_space_only_after_clean_election_and_with_two_other_copies() {
-    for is_unclean in [false, true] {
-        run(move || async move {
-            let mut fixture = replacing_corrupt_log(is_unclean, true).await;
-            fixture.partitions().finish_repairs(0).await;
-            assert!(has_stray(&fixture) && fixture.partitions().get(tp(1)).is_none(), "the replica waits for room");
-            fixture.publish(&[with_replicas(leader_change(1, Some(2), &[2, 3]), &[1, 2, 3])]);
-            settle().await;
-            fixture.partitions().finish_repairs(0).await;
-            assert_eq!(has_stray(&fixture), is_unclean);
-            assert!(fixture.partitions().failed_directories().is_empty());
-        });
-    }
-}
-
-#[test]
-fn corrupt_log_is_kept_when_replica_is_reassigned_before_its_repair() {
-    run(|| async {
-        let mut fixture = replacing_corrupt_log(false, false).await;
-        fixture.publish(&[with_replicas(leader_change(1, Some(2), &[2, 3]), &[2, 3])]);
-        fixture.partitions().finish_repairs(0).await;
-        assert!(has_stray(&fixture) && fixture.partitions().context.repairs.in_directory(0).is_empty());
     });
 }

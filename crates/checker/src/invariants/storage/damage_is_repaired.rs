@@ -138,7 +138,7 @@ impl Check for DamageIsRepaired {
                 self.damaged.entry((broker, *partition)).or_insert(ledger.now);
             }
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, .. }) => {
-                drop(self.outdated.remove(&(broker, *partition)))
+                self.outdated.remove(&(broker, *partition));
             }
             AnyEvent::Simulator(ClusterEvent::FutureLog { event, .. }) => match *event {
                 LogEvent::Opened { partition, .. } => drop(self.copies.remove(&(broker, partition))),
@@ -164,5 +164,62 @@ impl Check for DamageIsRepaired {
             _ => {}
         }
         self.check_deadlines(ledger)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+    use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
+    use storage::event::BatchKind;
+
+    /// Brokers 1 and 2 have one batch, which is corrupt on `corrupt`. Broker 1 has noticed.
+    fn damaged(corrupt: &[i32]) -> Fixture {
+        let mut fixture = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader).append(
+            2,
+            0,
+            0,
+            9,
+            AppendOrigin::Follower,
+        );
+        for broker in corrupt.iter().copied() {
+            fixture = fixture.inject(ClusterEvent::Corrupted { broker, partition: orders(), offset: Offset(0) });
+        }
+        fixture.replica(1, ReplicaEvent::CorruptionFound { partition: orders() })
+    }
+
+    fn rebuilt_with(crc: Option<u32>) -> Fixture {
+        let (mut fixture, partition) = (damaged(&[1]), orders());
+        if let Some(crc) = crc {
+            let event = LogEvent::Appended {
+                partition,
+                base_offset: Offset(0),
+                last_offset: Offset(0),
+                leader_epoch: LeaderEpoch(0),
+                crc,
+                producer_id: ProducerId::NONE,
+                producer_epoch: ProducerEpoch::NONE,
+                base_sequence: Sequence::NONE,
+                kind: BatchKind::Plain,
+                origin: AppendOrigin::Follower,
+            };
+            fixture = fixture.observe(1, AnyEvent::Simulator(&ClusterEvent::FutureLog { broker: 1, event }));
+        }
+        fixture.replica(
+            1,
+            ReplicaEvent::Directory { partition, action: DirectoryAction::Rebuilt { log_end_offset: Offset(1) } },
+        )
+    }
+
+    #[test]
+    fn rebuilt_log_must_have_same_batches() {
+        assert_eq!([Some(9), Some(8), None].map(|crc| rebuilt_with(crc).result.is_ok()), [true, false, false]);
+    }
+
+    #[test]
+    fn damage_may_stay_only_without_intact_copy() {
+        let later = |fixture: Fixture| fixture.wait(21).inject(ClusterEvent::Healed).result.is_ok();
+        assert_eq!([damaged(&[1]), damaged(&[1, 2]), rebuilt_with(Some(9))].map(later), [false, true, true]);
     }
 }
