@@ -14,6 +14,7 @@
 mod health;
 mod lock;
 mod page_cache;
+mod pinning;
 mod private;
 mod real;
 
@@ -22,6 +23,7 @@ pub(crate) use health::DiskHealth;
 pub(crate) use health::timeout_error;
 pub use lock::DiskLock;
 pub use page_cache::{CacheMiss, cached_only, prefetch};
+pub use pinning::PinMode;
 
 use crate::descriptors::{self, retry_while_busy};
 use real::{RealDisk, RealFile};
@@ -71,7 +73,7 @@ pub struct DirEntry {
 /// An open file. Cheap to clone; clones refer to the same file, which stays open until the last clone is dropped, even
 /// after a rename or removal.
 #[derive(Clone)]
-pub struct File(Handle);
+pub struct File(Handle, pinning::Truncations);
 
 #[derive(Clone)]
 enum Handle {
@@ -210,9 +212,9 @@ impl Disk {
     /// `NotFound` or `AlreadyExists` as described by [`OpenMode`], or any other I/O error.
     pub fn open(&self, path: &str, mode: OpenMode) -> io::Result<File> {
         match &self.0 {
-            Backend::Real(real) => real.open(path, mode, true).map(|file| File(Handle::Real(file))),
+            Backend::Real(real) => real.open(path, mode, true).map(|file| File::new(Handle::Real(file))),
             #[cfg(feature = "simulation")]
-            Backend::Simulated(disk) => disk.open(path, mode).map(|file| File(Handle::Simulated(file))),
+            Backend::Simulated(disk) => disk.open(path, mode).map(|file| File::new(Handle::Simulated(file))),
         }
     }
 
@@ -302,9 +304,11 @@ impl Disk {
     /// Opens an existing file read-only, because this process may not have write permission.
     fn open_to_read(&self, path: &str) -> io::Result<File> {
         match &self.0 {
-            Backend::Real(real) => real.open(path, OpenMode::Existing, false).map(|file| File(Handle::Real(file))),
+            Backend::Real(real) => real.open(path, OpenMode::Existing, false).map(|file| File::new(Handle::Real(file))),
             #[cfg(feature = "simulation")]
-            Backend::Simulated(disk) => disk.open(path, OpenMode::Existing).map(|file| File(Handle::Simulated(file))),
+            Backend::Simulated(disk) => {
+                disk.open(path, OpenMode::Existing).map(|file| File::new(Handle::Simulated(file)))
+            }
         }
     }
 
@@ -403,7 +407,7 @@ impl File {
     /// Returns an empty file on a disk of its own that has timed out, for the stand-in of a [`DiskLock`].
     pub fn unavailable() -> (Disk, Self) {
         let file = RealFile::unavailable();
-        (Disk(Backend::Real(file.disk.clone())), Self(Handle::Real(Arc::new(file))))
+        (Disk(Backend::Real(file.disk.clone())), Self::new(Handle::Real(Arc::new(file))))
     }
 
     /// Appends data and returns the position of its first byte.
@@ -424,7 +428,8 @@ impl File {
     /// # Errors
     /// Any I/O error.
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        page_cache::read_at(self, buffer, position)
+        let count = page_cache::read_at(self, buffer, position)?;
+        self.check_pin(position + count as u64).map(|()| count)
     }
 
     /// Fills the buffer with the bytes at a position.
@@ -453,6 +458,7 @@ impl File {
     /// # Errors
     /// Any I/O error. The length is then unchanged.
     pub fn truncate(&self, length: u64) -> io::Result<()> {
+        self.1.record(length);
         match &self.0 {
             Handle::Real(real) => real.truncate(length),
             #[cfg(feature = "simulation")]

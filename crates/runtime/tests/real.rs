@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use gregor_runtime::{
-    disk::{Disk, FileSlice, OpenMode},
+    disk::{Disk, FileSlice, OpenMode, PinMode},
     net::{BodySlice, Listener, Stream},
     observe::{self, Digest, Event, EventEnvelope, emit},
     sync::{Notify, shutdown},
@@ -90,6 +90,29 @@ fn send_fails_when_file_is_shorter_than_slice() {
         let (_client, mut server) = pair().await;
         let body = [BodySlice::File(FileSlice { file, position: 0, length: 100 })];
         assert_eq!(server.send(&[], &body).await.unwrap_err().kind(), ErrorKind::UnexpectedEof);
+    });
+}
+
+#[test]
+fn send_of_pinned_range_fails_only_when_it_was_truncated() {
+    let scratch = tempfile::tempdir().unwrap();
+    block_on_real(async {
+        let file = Disk::real(scratch.path()).unwrap().open("log", OpenMode::CreateNew).unwrap();
+        for (mode, length) in [(PinMode::Copy, 10_000), (PinMode::ZeroCopy, 10_000), (PinMode::ZeroCopy, 10)] {
+            file.write_at(&[1; 12_000], 0).unwrap();
+            let body = [BodySlice::File(FileSlice { file: file.pinned(mode), position: 0, length })];
+            let (mut client, mut server) = pair().await;
+            file.truncate(length).unwrap();
+            server.send(&[], &body).await.unwrap();
+            file.truncate(5).unwrap();
+            file.append(&[2; 12_000]).unwrap();
+            assert_eq!(server.send(&[], &body).await.unwrap_err().kind(), ErrorKind::UnexpectedEof);
+            drop(server);
+            let mut received = BytesMut::new();
+            while client.read(&mut received).await.unwrap() > 0 {}
+            assert_eq!(received.len() as u64, length);
+            assert!(mode == PinMode::ZeroCopy || received.iter().all(|byte| *byte == 1));
+        }
     });
 }
 

@@ -253,10 +253,16 @@ impl RealWriteHalf {
             let piece = FileSlice { file: slice.file.clone(), position, length: count as u64 };
             // On a page cache miss, `sendfile` would block the async thread.
             if !piece.seems_cached() {
-                piece.load(crate::disk::DiskWork::Read).await?;
+                piece.clone().load(crate::disk::DiskWork::Read).await?;
+            }
+            if slice.file.must_be_copied() {
+                self.copy_file(&piece).await?;
+                position += piece.length;
+                continue;
             }
             let sent = self
                 .when_writable(|socket| {
+                    slice.file.check_pin(end)?;
                     let mut offset = position;
                     let sent =
                         slice.file.call(|file| Ok(rustix::fs::sendfile(socket, file, Some(&mut offset), count)?));
@@ -268,7 +274,7 @@ impl RealWriteHalf {
             }
             position += sent as u64;
         }
-        Ok(())
+        slice.file.check_pin(end)
     }
 
     #[cfg(not(any(target_os = "linux", target_os = "android")))]
@@ -276,7 +282,7 @@ impl RealWriteHalf {
         self.copy_file(slice).await
     }
 
-    /// Sends a file range through a user-space buffer, where `sendfile` is not available.
+    /// Sends a file range through a user-space buffer, where `sendfile` is not available or not allowed.
     async fn copy_file(&self, slice: &FileSlice) -> io::Result<()> {
         let (mut position, end) = (slice.position, slice.position + slice.length);
         let mut buffer = vec![0; (end - position).min(READ_BYTES as u64) as usize];
