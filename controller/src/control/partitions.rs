@@ -9,28 +9,24 @@ mod elections;
 mod epochs;
 mod last_known_leader;
 mod lost;
+mod proposals;
 mod reassignment;
 mod recovery;
 mod restore;
 
 pub(super) use elections::{elect, error_response as election_error_response};
 pub(super) use lost::{mark_replica_lost, remove_offline_from_elr, reset_replica};
+pub(super) use proposals::alter;
 pub(super) use reassignment::{list as list_reassignments, reassign};
 pub(super) use recovery::recover;
 pub(super) use restore::{is_metadata_lost, is_recovering_from_restore, recover_from_restore, unassign_replaced_dirs};
 
-use super::brokers::check_epoch;
 use super::draft::MetadataDraft;
 use epochs::epoch_bump;
 use metadata::config::ElectionConfig;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::{ConfigResource, LeaderRecoveryState, Record};
-use protocol::error_code::ErrorCode;
-use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
-use protocol::messages::alter_partition_request::{BrokerState, PartitionData};
-use protocol::messages::{
-    AlterPartitionRequest, AlterPartitionResponse, WireBrokerId, alter_partition_response as response,
-};
+use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 
 /// The maximum number of elections per leader rebalance (`ReplicationControlManager.MAX_ELECTIONS_PER_IMBALANCE`).
 const ELECTIONS_PER_BALANCE: usize = 1_000;
@@ -446,148 +442,6 @@ fn change_each_with(
 #[instrumentation::mutate]
 pub(super) fn has_leaderships(image: &Image, broker_id: BrokerId) -> bool {
     image.partitions().any(|(_, state)| state.leader == Some(broker_id))
-}
-
-/// Handles AlterPartition: ISR changes proposed by leaders (`ReplicationControlManager.alterPartition`, KIP-497).
-#[instrumentation::mutate]
-pub(super) fn alter(draft: &mut MetadataDraft<'_>, request: &AlterPartitionRequest) -> AlterPartitionResponse {
-    let sender = BrokerId::from(request.broker_id);
-    if let Err(code) = check_epoch(draft.image(), sender, BrokerEpoch(request.broker_epoch)) {
-        return AlterPartitionResponse::default().with_error_code(code as i16);
-    }
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in &request.topics {
-        let topic_id = TopicId(topic.topic_id);
-        let alter = |partition| alter_one(draft, sender, topic_id, partition);
-        let partitions = topic.partitions.iter().map(alter).collect();
-        topics.push(response::TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions));
-    }
-    AlterPartitionResponse::default().with_topics(topics)
-}
-
-#[instrumentation::mutate]
-fn alter_one(
-    draft: &mut MetadataDraft<'_>,
-    sender: BrokerId,
-    topic_id: TopicId,
-    proposal: &PartitionData,
-) -> response::PartitionData {
-    let result = response::PartitionData::default().with_partition_index(proposal.partition_index);
-    let tp = TopicPartition { topic_id, partition: PartitionIndex(proposal.partition_index) };
-    let (isr, leader_recovery_state) = match validate(draft.image(), sender, tp, proposal) {
-        Ok(valid) => valid,
-        Err(code) => {
-            runtime::sometimes!(
-                code == ErrorCode::FencedLeaderEpoch,
-                "controller: AlterPartition has a stale leader epoch"
-            );
-            runtime::sometimes!(
-                code == ErrorCode::InvalidUpdateVersion,
-                "controller: AlterPartition has a stale partition epoch"
-            );
-            runtime::sometimes!(
-                code == ErrorCode::IneligibleReplica,
-                "controller: AlterPartition proposes an ineligible replica"
-            );
-            // The leader now commits without the proposed members. An earlier copy of its request may still arrive once
-            // they are eligible, so the partition epoch must change. In Kafka it does not.
-            let result = result.with_error_code(code as i16);
-            if runtime::mutated!("rejection-keeps-partition-epoch", code == ErrorCode::IneligibleReplica, false) {
-                draft.push(epoch_bump(tp, None));
-                return result.with_partition_epoch(PartitionEpoch(proposal.partition_epoch).next().0);
-            }
-            return result;
-        }
-    };
-    let image = draft.image().clone();
-    let (topic, state) = image.topic(topic_id).zip(image.partition(tp)).expect("the partition was just validated");
-    let acceptable = |replica| is_electable(&image, state, replica);
-    let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
-    change.isr = isr;
-    change.leader_recovery_state = leader_recovery_state;
-    push_change(draft, tp, state, &change.build());
-    let state = draft.image().partition(tp).expect("a partition change does not remove the partition");
-    if state.leader != Some(sender) {
-        runtime::reachable!("controller: AlterPartition results in a new leader");
-        return result.with_error_code(ErrorCode::NewLeaderElected as i16);
-    }
-    result
-        .with_leader_id(WireBrokerId(sender.0))
-        .with_leader_epoch(state.leader_epoch.0)
-        .with_isr(state.isr.iter().map(|replica| WireBrokerId(replica.0)).collect())
-        .with_leader_recovery_state(state.leader_recovery_state.code())
-        .with_partition_epoch(state.partition_epoch.0)
-}
-
-/// Validates and parses a proposal, in Kafka's order (`ReplicationControlManager.validateAlterPartitionData`).
-#[instrumentation::mutate]
-fn validate(
-    image: &Image,
-    sender: BrokerId,
-    tp: TopicPartition,
-    proposal: &PartitionData,
-) -> Result<(Vec<BrokerId>, LeaderRecoveryState), ErrorCode> {
-    if tp.topic_id == TopicId::ZERO || image.topic(tp.topic_id).is_none() {
-        return Err(ErrorCode::UnknownTopicId);
-    }
-    let state = image.partition(tp).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let (leader_epoch, partition_epoch) =
-        (LeaderEpoch(proposal.leader_epoch), PartitionEpoch(proposal.partition_epoch));
-    // An epoch from the future means that the leader has seen a newer active controller.
-    if leader_epoch > state.leader_epoch || partition_epoch > state.partition_epoch {
-        return Err(ErrorCode::NotController);
-    }
-    if leader_epoch < state.leader_epoch {
-        return Err(ErrorCode::FencedLeaderEpoch);
-    }
-    if state.leader != Some(sender) {
-        return Err(ErrorCode::InvalidRequest);
-    }
-    if partition_epoch < state.partition_epoch {
-        return Err(ErrorCode::InvalidUpdateVersion);
-    }
-    let proposed = proposed_isr(proposal);
-    let isr: Vec<BrokerId> = proposed.iter().map(|member| BrokerId::from(member.broker_id)).collect();
-    let duplicate = isr.iter().enumerate().any(|(at, member)| isr[..at].contains(member));
-    let non_replica = isr.iter().any(|member| !state.replicas.contains(member));
-    // The leader check also rejects an empty ISR.
-    if duplicate || non_replica || !isr.contains(&sender) {
-        return Err(ErrorCode::InvalidRequest);
-    }
-    let recovery = LeaderRecoveryState::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
-    if recovery == LeaderRecoveryState::Recovering
-        && (isr.len() > 1 || state.leader_recovery_state == LeaderRecoveryState::Recovered)
-    {
-        return Err(ErrorCode::InvalidRequest);
-    }
-    if !proposed.iter().all(|member| is_eligible(image, state, member)) {
-        return Err(ErrorCode::IneligibleReplica);
-    }
-    Ok((isr, recovery))
-}
-
-/// Returns the proposed ISR. It has broker epochs from version 3 on, and -1 before.
-#[instrumentation::mutate]
-fn proposed_isr(proposal: &PartitionData) -> Vec<BrokerState> {
-    let without_epoch = |id: &WireBrokerId| BrokerState::default().with_broker_id(*id).with_broker_epoch(-1);
-    if proposal.new_isr_with_epochs.is_empty() {
-        proposal.new_isr.iter().map(without_epoch).collect()
-    } else {
-        proposal.new_isr_with_epochs.clone()
-    }
-}
-
-/// Returns whether a replica may be in the ISR: its broker is registered, unfenced, not shutting down and has the
-/// broker epoch that the leader saw (KIP-841, KIP-903), and its log directory is online (KIP-858).
-#[instrumentation::mutate]
-fn is_eligible(image: &Image, state: &PartitionImage, member: &BrokerState) -> bool {
-    let broker_id = BrokerId::from(member.broker_id);
-    image.broker(broker_id).is_some_and(|broker| {
-        let same_epoch = member.broker_epoch == BrokerEpoch::UNKNOWN.0 || member.broker_epoch == broker.epoch.0;
-        runtime::mutated!("fenced-joins-isr", broker.is_active(), true)
-            && runtime::mutated!("stale-broker-epoch", same_epoch, true)
-            && image.is_online(state, broker_id)
-    })
 }
 
 #[cfg(test)]

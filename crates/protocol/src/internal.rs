@@ -1,5 +1,5 @@
 //! Pure. Internal RPCs between gregor nodes that have no equivalent in Kafka. Their API keys start at 20,000, and
-//! client listeners never serve them.
+//! no client may send them.
 //!
 //! They implement the same traits as Kafka's messages, so one connection can carry both. `body.rs` derives their
 //! encoding from the order of their fields: once a version is released, a change of the fields needs a new one.
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 mod body;
 mod broker_authenticate;
 mod clean_shutdown;
+mod committed_isr;
 mod envelope;
 mod leader_term;
 mod log_extent;
@@ -20,6 +21,7 @@ mod transactions;
 pub use body::EncodedBytes;
 pub use broker_authenticate::{BrokerAuthenticateRequest, BrokerAuthenticateResponse, is_node_client_id};
 pub use clean_shutdown::CleanShutdownProof;
+pub use committed_isr::{committed_min_isr, with_committed_min_isr};
 pub use envelope::{
     denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, require_acls, requires_acls,
     with_envelope_offset, with_envelope_throttle_time,

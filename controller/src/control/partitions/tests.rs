@@ -4,6 +4,9 @@ mod changes;
 
 use super::super::fixture::Fixture;
 use super::*;
+use protocol::error_code::ErrorCode;
+use protocol::ids::TopicId;
+use protocol::messages::{WireBrokerId, alter_partition_request::PartitionData};
 
 const MIN_2: &[(&str, &str)] = &[("min.insync.replicas", "2")];
 
@@ -85,6 +88,15 @@ fn alter_partition_rejects_unknown_topic_stale_sender_and_follower() {
     tp.topic_id = TopicId::ZERO;
     assert_eq!(fixture.alter_as(3, (tp, proposal.clone())), ErrorCode::UnknownTopicId);
     assert_eq!(fixture.alter_as(9, (tp, proposal)), ErrorCode::StaleBrokerEpoch, "broker 9 is not registered");
+}
+
+#[test]
+fn alter_partition_reaches_lost_partition_epoch_only_for_leader() {
+    let mut fixture = orders();
+    let mut proposal = fixture.isr_proposal("orders", &[3, 1]);
+    proposal.1.partition_epoch += 2;
+    let codes = [1, 3, 3, 3].map(|sender| fixture.alter_as(sender, proposal.clone()));
+    assert_eq!(codes, [ErrorCode::NotController, ErrorCode::NotController, ErrorCode::NotController, ErrorCode::None]);
 }
 
 #[test]

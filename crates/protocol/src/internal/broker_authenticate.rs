@@ -27,7 +27,7 @@ pub struct BrokerAuthenticateResponse {
     pub challenge: Bytes,
 }
 
-/// Returns whether a node, and not a client, uses this client id for connections to the inter-broker listener. The id
+/// Returns whether a node, and not a client, uses this client id for connections to a broker's listener. The id
 /// only selects the plane; it grants nothing.
 pub fn is_node_client_id(client_id: &str) -> bool {
     let is_id = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,0 +1,170 @@
+//! Pure. AlterPartition: validates and commits the ISR changes that leaders propose (KIP-497).
+
+use super::epochs::{epoch_bump, needs_epoch_bump};
+use super::{is_electable, new_change, push_change};
+use crate::control::{brokers::check_epoch, draft::MetadataDraft};
+use metadata::image::{Image, PartitionImage};
+use metadata::record::LeaderRecoveryState;
+use protocol::error_code::ErrorCode;
+use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
+use protocol::internal::with_committed_min_isr;
+use protocol::messages::alter_partition_request::{BrokerState, PartitionData};
+use protocol::messages::{
+    AlterPartitionRequest, AlterPartitionResponse, WireBrokerId, alter_partition_response as response,
+};
+
+/// Handles AlterPartition: ISR changes proposed by leaders (`ReplicationControlManager.alterPartition`, KIP-497).
+#[instrumentation::mutate]
+pub(in crate::control) fn alter(
+    draft: &mut MetadataDraft<'_>,
+    request: &AlterPartitionRequest,
+) -> AlterPartitionResponse {
+    let sender = BrokerId::from(request.broker_id);
+    if let Err(code) = check_epoch(draft.image(), sender, BrokerEpoch(request.broker_epoch)) {
+        return AlterPartitionResponse::default().with_error_code(code as i16);
+    }
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        let topic_id = TopicId(topic.topic_id);
+        let alter = |partition| alter_one(draft, sender, topic_id, partition);
+        let partitions = topic.partitions.iter().map(alter).collect();
+        topics.push(response::TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions));
+    }
+    AlterPartitionResponse::default().with_topics(topics)
+}
+
+/// Decides one proposal. Its leader gets the resulting state even after a rejection, so that it needs no metadata for
+/// its next proposal (`broker/src/partition/state/committed_isr.rs`).
+#[instrumentation::mutate]
+fn alter_one(
+    draft: &mut MetadataDraft<'_>,
+    sender: BrokerId,
+    topic_id: TopicId,
+    proposal: &PartitionData,
+) -> response::PartitionData {
+    let tp = TopicPartition { topic_id, partition: PartitionIndex(proposal.partition_index) };
+    let code = change_isr(draft, sender, tp, proposal);
+    let result = response::PartitionData::default().with_partition_index(tp.partition.0).with_error_code(code.code());
+    let state = draft.image().partition(tp).filter(|state| state.leader == Some(sender));
+    let Some((topic, state)) = draft.image().topic(topic_id).zip(state) else { return result };
+    with_committed_min_isr(result, draft.election_config(&topic.name).effective_min_isr(state.replicas.len()))
+        .with_leader_id(WireBrokerId(sender.0))
+        .with_leader_epoch(state.leader_epoch.0)
+        .with_isr(state.isr.iter().map(|replica| WireBrokerId(replica.0)).collect())
+        .with_leader_recovery_state(state.leader_recovery_state.code())
+        .with_partition_epoch(state.partition_epoch.0)
+}
+
+#[instrumentation::mutate]
+fn change_isr(
+    draft: &mut MetadataDraft<'_>,
+    sender: BrokerId,
+    tp: TopicPartition,
+    proposal: &PartitionData,
+) -> ErrorCode {
+    let (isr, leader_recovery_state) = match validate(draft.image(), sender, tp, proposal) {
+        Ok(valid) => valid,
+        Err(code) => {
+            runtime::sometimes!(
+                code == ErrorCode::FencedLeaderEpoch,
+                "controller: AlterPartition has a stale leader epoch"
+            );
+            runtime::sometimes!(
+                code == ErrorCode::InvalidUpdateVersion,
+                "controller: AlterPartition has a stale partition epoch"
+            );
+            runtime::sometimes!(
+                code == ErrorCode::IneligibleReplica,
+                "controller: AlterPartition proposes an ineligible replica"
+            );
+            if needs_epoch_bump(draft.image(), sender, tp, proposal, code) {
+                draft.push(epoch_bump(tp, None));
+            }
+            return code;
+        }
+    };
+    let image = draft.image().clone();
+    let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("the partition was just validated");
+    let acceptable = |replica| is_electable(&image, state, replica);
+    let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
+    change.isr = isr;
+    change.leader_recovery_state = leader_recovery_state;
+    push_change(draft, tp, state, &change.build());
+    let state = draft.image().partition(tp).expect("a partition change does not remove the partition");
+    if state.leader != Some(sender) {
+        runtime::reachable!("controller: AlterPartition results in a new leader");
+        return ErrorCode::NewLeaderElected;
+    }
+    ErrorCode::None
+}
+
+/// Validates and parses a proposal, in Kafka's order (`ReplicationControlManager.validateAlterPartitionData`).
+#[instrumentation::mutate]
+fn validate(
+    image: &Image,
+    sender: BrokerId,
+    tp: TopicPartition,
+    proposal: &PartitionData,
+) -> Result<(Vec<BrokerId>, LeaderRecoveryState), ErrorCode> {
+    if tp.topic_id == TopicId::ZERO || image.topic(tp.topic_id).is_none() {
+        return Err(ErrorCode::UnknownTopicId);
+    }
+    let state = image.partition(tp).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let (leader_epoch, partition_epoch) =
+        (LeaderEpoch(proposal.leader_epoch), PartitionEpoch(proposal.partition_epoch));
+    // An epoch from the future means that the leader has seen a newer active controller, or a restore has lost it.
+    if leader_epoch > state.leader_epoch || partition_epoch > state.partition_epoch {
+        return Err(ErrorCode::NotController);
+    }
+    if leader_epoch < state.leader_epoch {
+        return Err(ErrorCode::FencedLeaderEpoch);
+    }
+    if state.leader != Some(sender) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    if partition_epoch < state.partition_epoch {
+        return Err(ErrorCode::InvalidUpdateVersion);
+    }
+    let proposed = proposed_isr(proposal);
+    let isr: Vec<BrokerId> = proposed.iter().map(|member| BrokerId::from(member.broker_id)).collect();
+    let duplicate = isr.iter().enumerate().any(|(at, member)| isr[..at].contains(member));
+    let non_replica = isr.iter().any(|member| !state.replicas.contains(member));
+    // The leader check also rejects an empty ISR.
+    if duplicate || non_replica || !isr.contains(&sender) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let recovery = LeaderRecoveryState::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
+    if recovery == LeaderRecoveryState::Recovering
+        && (isr.len() > 1 || state.leader_recovery_state == LeaderRecoveryState::Recovered)
+    {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    if !proposed.iter().all(|member| is_eligible(image, state, member)) {
+        return Err(ErrorCode::IneligibleReplica);
+    }
+    Ok((isr, recovery))
+}
+
+/// Returns the proposed ISR. It has broker epochs from version 3 on, and -1 before.
+#[instrumentation::mutate]
+fn proposed_isr(proposal: &PartitionData) -> Vec<BrokerState> {
+    let without_epoch = |id: &WireBrokerId| BrokerState::default().with_broker_id(*id).with_broker_epoch(-1);
+    if proposal.new_isr_with_epochs.is_empty() {
+        proposal.new_isr.iter().map(without_epoch).collect()
+    } else {
+        proposal.new_isr_with_epochs.clone()
+    }
+}
+
+/// Returns whether a replica may be in the ISR: its broker is registered, unfenced, not shutting down and has the
+/// broker epoch that the leader saw (KIP-841, KIP-903), and its log directory is online (KIP-858).
+#[instrumentation::mutate]
+fn is_eligible(image: &Image, state: &PartitionImage, member: &BrokerState) -> bool {
+    let broker_id = BrokerId::from(member.broker_id);
+    image.broker(broker_id).is_some_and(|broker| {
+        let same_epoch = member.broker_epoch == BrokerEpoch::UNKNOWN.0 || member.broker_epoch == broker.epoch.0;
+        runtime::mutated!("fenced-joins-isr", broker.is_active(), true)
+            && runtime::mutated!("stale-broker-epoch", same_epoch, true)
+            && image.is_online(state, broker_id)
+    })
+}
