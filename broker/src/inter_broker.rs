@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub struct InterBrokerClient {
     /// This broker's id.
     pub local: BrokerId,
-    /// The name of the inter-broker listener, which is the same on every broker.
+    /// This broker's `inter.broker.listener.name`. Every broker must have a listener of that name.
     pub listener: String,
     /// TLS and SASL; `None` for `PLAINTEXT`.
     pub security: Option<Arc<ClientSecurity>>,

@@ -104,7 +104,7 @@ pub enum BrokerError {
 struct BrokerNetwork {
     /// Serves clients, other brokers and the controllers.
     inter_broker: BoundListener,
-    /// Serve only clients.
+    /// Serve clients, and the nodes that have another inter-broker listener.
     others: Vec<BoundListener>,
     security: NodeSecurity,
     brokers: InterBrokerClient,

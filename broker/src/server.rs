@@ -1,8 +1,8 @@
 //! The broker's side of the socket server in `crates/requests/src/server.rs`: its listeners, and the rules for its
 //! requests.
 //!
-//! Every listener serves clients. The inter-broker listener also serves other brokers and the controllers' probes, and
-//! `proof` separates them. Started by `lib.rs`.
+//! Every listener serves clients, other brokers and the controllers' probes, and `proof` separates them. Started by
+//! `lib.rs`.
 
 mod proof;
 

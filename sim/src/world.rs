@@ -113,6 +113,8 @@ pub struct SimCluster {
     exited: Arc<sync::Notify>,
     changed: Arc<sync::Notify>,
     faults_started: u32,
+    /// How far each node has got in a change of the inter-broker listener, once that has begun.
+    listener_stages: SortedMap<i32, nodes::ListenerStage>,
     /// The controllers that have been removed from `controller.quorum.voters`.
     removed_voters: SortedSet<i32>,
     dynamic_quorum: dynamic_quorum::DynamicQuorum,
@@ -398,6 +400,7 @@ impl SimCluster {
         let setup = NodeSetup {
             voters: self.voters(),
             auto_join: self.is_joining(id),
+            listeners: self.listener_stages.get(&id).copied().unwrap_or_default(),
             metadata_directory: host.metadata_disk.root(),
             log_directories: log_disks.iter().map(disk::SimDisk::root).collect(),
         };

@@ -445,6 +445,8 @@ fn inter_broker_listener_serves_followers_but_not_consumers_when_clients_are_den
         let id = TopicId(metadata(&Cluster::connect(1).await, &["orders"]).await.topics[0].topic_id);
         restart(&mut cluster, 1, ONLY_ADMIN, &[]).await;
         Cluster::connect(1).await;
+        let elsewhere = Cluster::connect_as_at(&Cluster::address(1), 1, 1, Cluster::secret().await).await;
+        assert!(elsewhere.is_err(), "on another listener, the secret does not replace ClusterAction");
         let connection = Cluster::connect_as_broker(1).await;
         let mut sender = Requester { connection, is_to_controller: false, keys: SortedSet::new() };
         sender.send(12, fetch_request("orders", id, 0, 1, 100), &[TOPIC_DENIED]).await;

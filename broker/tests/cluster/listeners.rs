@@ -56,16 +56,18 @@ fn leader_serves_follower_fetch_only_after_proof_of_cluster_secret() {
         let cluster = Cluster::start(3);
         let (_, at, id) = replicated_topic(&cluster).await;
         let fetch = follower_fetch(id, at);
-        let as_client = connect(&Cluster::inter_broker_address(at)).await.call_at(12, &fetch).await.unwrap();
-        assert_eq!(error_codes(&as_client), [ErrorCode::TopicAuthorizationFailed]);
-        assert!(pose_as_follower(&Cluster::inter_broker_address(at)).await.call_at(12, &fetch).await.is_err());
         let secret = Cluster::secret().await;
-        for (from, secret) in [(1, ClusterSecret([0; 32])), (7, secret)] {
-            assert!(Cluster::connect_as(from, at, secret).await.is_err(), "broker {from}");
+        for address in [Cluster::inter_broker_address(at), Cluster::address(at)] {
+            let as_client = connect(&address).await.call_at(12, &fetch).await.unwrap();
+            assert_eq!(error_codes(&as_client), [ErrorCode::TopicAuthorizationFailed]);
+            assert!(pose_as_follower(&address).await.call_at(12, &fetch).await.is_err());
+            for (from, secret) in [(1, ClusterSecret([0; 32])), (7, secret)] {
+                assert!(Cluster::connect_as_at(&address, from, at, secret).await.is_err(), "broker {from}");
+            }
+            // The request has no broker epoch, which the leader checks only after the authorization.
+            let as_broker = Cluster::connect_as_at(&address, 1, at, secret).await.unwrap();
+            assert_eq!(error_codes(&as_broker.call_at(12, &fetch).await.unwrap()), [ErrorCode::NotLeaderOrFollower]);
         }
-        // The request has no broker epoch, which the leader checks only after the authorization.
-        let as_broker = Cluster::connect_as_broker(at).await.call_at(12, &fetch).await.unwrap();
-        assert_eq!(error_codes(&as_broker), [ErrorCode::NotLeaderOrFollower]);
     });
 }
 

@@ -283,10 +283,20 @@ impl Cluster {
 
     /// Connects to a node's inter-broker listener as a follower on broker `from`.
     pub async fn connect_as(from: i32, id: i32, secret: ClusterSecret) -> Result<Connection, ClientError> {
+        Self::connect_as_at(&Self::inter_broker_address(id), from, id, secret).await
+    }
+
+    /// Like [`Self::connect_as`], to the listener at `address`.
+    pub async fn connect_as_at(
+        address: &str,
+        from: i32,
+        id: i32,
+        secret: ClusterSecret,
+    ) -> Result<Connection, ClientError> {
         let broker = Some(BrokerIdentity { broker_id: BrokerId(from), receiver: BrokerId(id), secret });
         let options =
             ConnectionOptions { client_id: format!("broker-{from}-fetcher-{id}"), broker, ..Default::default() };
-        Connection::connect(&Self::inter_broker_address(id), options).await
+        Connection::connect(address, options).await
     }
 
     /// Like [`Self::connect_as`], as broker 1 and with the cluster secret.

@@ -106,7 +106,8 @@ pub trait RequestHandler: Send + Sync + 'static {
 /// Which peers a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerRole {
-    /// Only clients.
+    /// Clients, and the nodes that have this listener as their inter-broker listener, as during a change of it. Such a
+    /// node needs `ClusterAction`, and is subject to the limits for clients until it is admitted.
     Clients,
     /// Clients and nodes: the inter-broker listener.
     Shared,

@@ -295,6 +295,13 @@ pub const ALL: &[FaultSpec] = &[
         Controller,
         "the metadata is backed up; at the end the node restarts with that backup",
     ),
+    internal(
+        "listener-change",
+        Cluster,
+        "three rolling restarts add a listener, make it the inter-broker listener, and remove the old one",
+    )
+    .with(Delay, 100)
+    .without_duration(),
     internal("upgrade", Node, "the node restarts without its gregor.metadata.version.max, as a newer build"),
     internal(
         "voters-changed",

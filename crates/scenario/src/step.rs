@@ -87,7 +87,8 @@ impl TimelineStep {
             (None, Some(text)) => StepAction::Operation(AdminOperation::parse(text).expect(VALID)),
             (None, None) => StepAction::Restart(selector(&self.restart).expect(VALID)),
         };
-        let duration = if rolls { Some(BRIEF) } else { self.duration };
+        let duration =
+            if rolls || self.fault.as_deref() == Some("listener-change") { Some(BRIEF) } else { self.duration };
         Step {
             written: self.clone(),
             when: condition(&self.when),

@@ -11,7 +11,9 @@ pub fn allowing_a_fix(mut scenario: Scenario) -> Scenario {
     let start = scenario.timeline.iter().filter(|step| step.when.is_none()).map(|step| step.at).min();
     let is_first = |index, step: &TimelineStep| start.map_or(index == 0, |at| step.when.is_none() && step.at == at);
     let waits = |step: &TimelineStep| {
-        step.until.is_some() || step.every.is_some() || step.fault.as_deref() == Some("rolling-restart")
+        step.until.is_some()
+            || step.every.is_some()
+            || matches!(step.fault.as_deref(), Some("rolling-restart" | "listener-change"))
     };
     // The steps of a generated timeline are all optional.
     for (index, step) in scenario.timeline.iter_mut().enumerate().filter(|_| scenario.generated.is_none()) {

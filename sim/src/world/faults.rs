@@ -34,6 +34,7 @@ mod heartbeat_cut;
 pub mod hold;
 mod isolate;
 mod kill;
+mod listener_change;
 mod loss;
 mod lost_files;
 mod maintenance;
@@ -122,12 +123,14 @@ pub struct Fault {
     end: Box<dyn FnMut(&mut SimCluster) -> EndResult>,
     /// The state of a rolling restart, which does its work in [`Self::end`].
     pub(crate) roll: Option<RollingRestart>,
+    /// Edits the configuration of a node that the rolling restart is about to stop.
+    reconfigure: fn(&mut SimCluster, i32),
 }
 
 impl Fault {
     /// Creates a fault that leaves nothing to heal.
     fn new(impairs: Impairment, description: String) -> Self {
-        Self { description, impairs, end: Box::new(|_| EndResult::Done), roll: None }
+        Self { description, impairs, end: Box::new(|_| EndResult::Done), roll: None, reconfigure: |_, _| () }
     }
 
     fn on_node(node: i32, description: String) -> Self {
@@ -163,7 +166,7 @@ impl Fault {
     /// Heals the fault, or takes the next step towards healing it.
     pub fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
         match &mut self.roll {
-            Some(roll) => rolling_restart::advance(roll, cluster),
+            Some(roll) => rolling_restart::advance(roll, cluster, self.reconfigure),
             None => (self.end)(cluster),
         }
     }
@@ -240,6 +243,7 @@ pub fn all() -> &'static [FaultKind] {
         quorum::VOTERS_CHANGED,
         quorum::RESTORE,
         rolling_restart::KIND,
+        listener_change::KIND,
         node_loss::KIND,
         maintenance::CORRUPT_FILES,
         directory_away::UNREADABLE,

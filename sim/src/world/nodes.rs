@@ -11,9 +11,24 @@ use std::net::IpAddr;
 /// The port of a broker's listener for clients.
 pub const CLIENT_PORT: u16 = 9092;
 const INTER_BROKER_PORT: u16 = 9091;
+const NEW_INTER_BROKER_PORT: u16 = 9090;
 pub(super) const CONTROLLER_PORT: u16 = 9093;
 /// The name of a secured cluster's listener for clients.
 const SECURED_LISTENER: &str = "CLIENTS";
+
+/// A node's step in a change of the inter-broker listener.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ListenerStage {
+    /// It has only the old listener.
+    #[default]
+    Old,
+    /// It has both listeners, and connects to the old one.
+    Added,
+    /// It has both listeners, and connects to the new one.
+    Switched,
+    /// It has only the new listener.
+    New,
+}
 
 /// The parts of a node's configuration that maintenance can change during a run.
 pub struct NodeSetup {
@@ -21,6 +36,8 @@ pub struct NodeSetup {
     pub voters: Vec<i32>,
     /// Whether the controller makes itself a voter of a dynamic quorum.
     pub auto_join: bool,
+    /// The listeners for other brokers.
+    pub listeners: ListenerStage,
     /// The directory of the metadata log, which only a voter uses.
     pub metadata_directory: String,
     /// The log directories, which only a broker uses.
@@ -35,7 +52,10 @@ pub fn node_address(id: i32) -> IpAddr {
 /// Returns the server properties of the listeners and, in a secured cluster, of its users.
 fn security_properties(is_secured: bool) -> Vec<(&'static str, String)> {
     let protocols = |for_clients: &str| {
-        ("listener.security.protocol.map", format!("{for_clients},REPLICATION:PLAINTEXT,CONTROLLER:PLAINTEXT"))
+        (
+            "listener.security.protocol.map",
+            format!("{for_clients},REPLICATION:PLAINTEXT,BROKERS:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+        )
     };
     if !is_secured {
         return vec![protocols("PLAINTEXT:PLAINTEXT")];
@@ -84,7 +104,13 @@ pub fn node_config(
     if id <= cluster.brokers {
         let for_clients = if cluster.secured { SECURED_LISTENER } else { "PLAINTEXT" };
         roles.push("broker");
-        listeners.push(format!("{for_clients}://{host}:{CLIENT_PORT},REPLICATION://{host}:{INTER_BROKER_PORT}"));
+        listeners.push(format!("{for_clients}://{host}:{CLIENT_PORT}"));
+        if setup.listeners < ListenerStage::New {
+            listeners.push(format!("REPLICATION://{host}:{INTER_BROKER_PORT}"));
+        }
+        if setup.listeners > ListenerStage::Old {
+            listeners.push(format!("BROKERS://{host}:{NEW_INTER_BROKER_PORT}"));
+        }
         set("log.dirs", &setup.log_directories.join(","))?;
     } else {
         set("log.dirs", &setup.metadata_directory)?;
@@ -105,7 +131,10 @@ pub fn node_config(
     set("process.roles", &roles.join(","))?;
     set("listeners", &listeners.join(","))?;
     set("controller.listener.names", "CONTROLLER")?;
-    set("inter.broker.listener.name", "REPLICATION")?;
+    set(
+        "inter.broker.listener.name",
+        if setup.listeners < ListenerStage::Switched { "REPLICATION" } else { "BROKERS" },
+    )?;
     NodeConfig::parse(properties, &host.to_string())
 }
 
@@ -117,6 +146,7 @@ pub fn check(cluster: &ClusterSpec) -> Result<(), String> {
     let setup = NodeSetup {
         voters: cluster.initial_voters(),
         auto_join: false,
+        listeners: ListenerStage::Old,
         metadata_directory: "metadata".into(),
         log_directories: vec!["logs".into()],
     };

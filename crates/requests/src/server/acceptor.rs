@@ -1,7 +1,7 @@
 //! The accept loop of one listener, and the task of each connection that it accepts.
 //!
 //! The loop never waits because of one address: it closes that address's connection and accepts the next. It waits only
-//! on a listener for clients alone, and only for limits that apply to all of them (`max.connections` and the creation
+//! on a listener for clients, and only for limits that apply to all of them (`max.connections` and the creation
 //! rates), as Kafka's `Acceptor` does.
 
 use super::{
@@ -131,10 +131,8 @@ async fn serve(stream: Stream, mut admission: Admission, ticket: Option<PendingT
     let (shared, stop) = (admission.shared.clone(), admission.entry.stop_signal());
     let admitted = runtime::select! {
         () = stop.notified() => Err(shared.stop_reason()),
-        () = pending::evicted(ticket.as_ref()) => Err(CloseReason::Limit(pending::TOO_MANY)),
-        admitted = Box::pin(admission.run(stream, ticket.is_some())) => admitted.map_err(CloseReason::Handshake),
+        admitted = Box::pin(admission.run(stream, ticket)) => admitted,
     };
-    drop(ticket);
     let (reason, info) = match admitted {
         Ok(admitted) => {
             let info = admitted.info.clone();

@@ -1,13 +1,16 @@
 //! What happens to a connection before its requests are handled: it authenticates, and gets its plane.
 //!
-//! On the inter-broker listener, the client id of the first request says which plane the peer asks for. That id grants
-//! nothing: the peer may probe the broker, but any other request needs the proof of the cluster secret first. On a
-//! controller's listener, `ClusterAction` makes a node. A client waits until the node serves clients, and needs a slot
-//! under `max.connections`.
+//! On a broker's listener, the client id of the first request says which plane the peer asks for. That id grants
+//! nothing: the peer may probe the broker, but any other request needs the proof of the cluster secret first. Outside
+//! this broker's own inter-broker listener, both also need `ClusterAction`, as every request of a broker does in Kafka.
+//! On a controller's listener, `ClusterAction` makes a node. A client waits until the node serves clients, and needs a
+//! slot under `max.connections`.
 
 use super::{
     ListenerRole, Shared,
+    connection::CloseReason,
     handshake::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError},
+    pending::{self, PendingTicket},
     registry::ConnectionEntry,
 };
 use crate::{context::ConnectionInfo, quotas::Quota};
@@ -48,35 +51,68 @@ pub(super) async fn wait_for_rates(rates: &[Quota]) {
     }
 }
 
+/// Runs one step of an admission, unless the deadline passes or another connection takes the ticket.
+async fn step<T>(
+    work: impl Future<Output = Result<T, HandshakeError>>,
+    deadline: Option<time::Instant>,
+    ticket: Option<&PendingTicket>,
+) -> Result<T, CloseReason> {
+    let expired = async {
+        match deadline {
+            Some(deadline) => time::sleep_until(deadline).await,
+            None => std::future::pending().await,
+        }
+    };
+    runtime::select! {
+        () = pending::evicted(ticket) => Err(CloseReason::Limit(pending::TOO_MANY)),
+        done = work => done.map_err(CloseReason::Handshake),
+        () = expired => Err(CloseReason::Handshake(TIMED_OUT)),
+    }
+}
+
 impl Admission {
-    /// Admits the connection. Unless it `is_pending`, it may be idle before its first request like any client.
-    pub(super) async fn run(&mut self, stream: Stream, is_pending: bool) -> Result<AdmittedConnection, HandshakeError> {
+    /// Admits the connection. Without a `ticket`, it may be idle before its first request like any client.
+    pub(super) async fn run(
+        &mut self,
+        stream: Stream,
+        mut ticket: Option<PendingTicket>,
+    ) -> Result<AdmittedConnection, CloseReason> {
         let mut deadline = time::now() + HANDSHAKE_TIMEOUT;
         let share = self.shared.client_budget.share(self.entry.stop_signal());
         let starting = Handshake::start(stream, self.peer, self.listener.clone(), share);
-        let mut handshake = time::timeout_at(deadline, starting).await.map_err(|_| TIMED_OUT)??;
-        let plane = match self.role {
-            ListenerRole::Clients => Plane::Client,
-            ListenerRole::Controller => Plane::Controller,
-            ListenerRole::Shared => {
-                let plane = self.requested_plane(&mut handshake, is_pending).await?;
-                if !is_pending {
-                    deadline = time::now() + HANDSHAKE_TIMEOUT;
-                }
+        let mut handshake = step(starting, Some(deadline), ticket.as_ref()).await?;
+        if self.role == ListenerRole::Clients && !self.listener.protocol.uses_sasl() {
+            // The peer has authenticated, and has passed the limits for clients.
+            ticket = None;
+        }
+        let plane = match (self.role, &ticket) {
+            (ListenerRole::Controller, _) => Plane::Controller,
+            (_, Some(ticket)) => step(self.requested_plane(&mut handshake), Some(deadline), Some(ticket)).await?,
+            (_, None) => {
+                let idle_until = self.shared.options.limits.idle_max.map(|idle_max| time::now() + idle_max);
+                let plane =
+                    step(self.requested_plane(&mut handshake), idle_until, None).await.map_err(Self::as_if_admitted)?;
+                deadline = time::now() + HANDSHAKE_TIMEOUT;
                 plane
             }
         };
-        time::timeout_at(deadline, self.authenticate(handshake, plane)).await.map_err(|_| TIMED_OUT)?
+        step(self.authenticate(handshake, plane), Some(deadline), ticket.as_ref()).await
     }
 
-    async fn requested_plane(&self, handshake: &mut Handshake, is_pending: bool) -> Result<Plane, HandshakeError> {
+    /// A client that is idle, or whose first request is invalid, has not failed a handshake.
+    fn as_if_admitted(reason: CloseReason) -> CloseReason {
+        match reason {
+            CloseReason::Handshake(HandshakeError::Frame(_)) => CloseReason::Requested("a request cannot be parsed"),
+            CloseReason::Handshake(HandshakeError::Refused(_)) => CloseReason::Idle,
+            other => other,
+        }
+    }
+
+    async fn requested_plane(&self, handshake: &mut Handshake) -> Result<Plane, HandshakeError> {
         let limits = &self.shared.options.limits;
         let uses_sasl = self.listener.protocol.uses_sasl();
         let first = handshake.peek(if uses_sasl { self.listener.frame_bytes_max } else { limits.request_bytes_max });
-        let (_, client_id) = match if is_pending { Some(HANDSHAKE_TIMEOUT) } else { limits.idle_max } {
-            Some(limit) => time::timeout(limit, first).await.map_err(|_| TIMED_OUT)??,
-            None => first.await?,
-        };
+        let (_, client_id) = first.await.inspect_err(|error| handshake.log_unexpected(error))?;
         Ok(if is_node_client_id(&client_id) { Plane::InterBroker } else { Plane::Client })
     }
 
@@ -104,6 +140,13 @@ impl Admission {
         match plane {
             Plane::Client => {}
             Plane::InterBroker => {
+                let is_own = self.role == ListenerRole::Shared;
+                let is_allowed = is_own || info.has_cluster_action(&handler.security());
+                if !runtime::mutated!("one-listener-for-brokers", is_allowed, is_own) {
+                    let (listener, principal) = (&*info.listener, info.principal.name());
+                    tracing::info!(listener, peer = %self.peer, principal, "node refused: principal lacks ClusterAction");
+                    return Err(HandshakeError::Refused("the principal lacks ClusterAction"));
+                }
                 handler.receive_proof(&mut handshake, &info).await?;
                 self.entry.exempt_node(self.peer.ip());
             }

@@ -201,7 +201,7 @@ impl Handshake {
         Ok(self.stream.send(&head, &body).await?)
     }
 
-    fn log_unexpected(&self, error: &HandshakeError) {
+    pub(super) fn log_unexpected(&self, error: &HandshakeError) {
         if let HandshakeError::Frame(error) = error {
             let listener = &*self.listener.name;
             tracing::info!(listener, peer = %self.peer, %error, "closing connection: invalid request");

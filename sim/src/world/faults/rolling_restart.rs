@@ -33,7 +33,11 @@ fn begin(cluster: &mut SimCluster, mut target: FaultTarget<'_>) -> BeginResult {
     Ok(Fault { roll: Some(RollingRestart::new(nodes, target.magnitude())), ..fault })
 }
 
-pub(super) fn advance(roll: &mut RollingRestart, cluster: &mut SimCluster) -> EndResult {
+pub(super) fn advance(
+    roll: &mut RollingRestart,
+    cluster: &mut SimCluster,
+    reconfigure: fn(&mut SimCluster, i32),
+) -> EndResult {
     let Some(id) = roll.node() else { return roll.result().map_or_else(EndResult::Incomplete, |()| EndResult::Done) };
     let node = match id {
         _ if cluster.is_lost(id) || !cluster.has_role(id) => RolledNode::Gone,
@@ -43,7 +47,10 @@ pub(super) fn advance(roll: &mut RollingRestart, cluster: &mut SimCluster) -> En
         _ => RolledNode::Down,
     };
     match roll.advance(now_ns(), node) {
-        RollAction::Stop => _ = cluster.stop(id),
+        RollAction::Stop => {
+            reconfigure(cluster, id);
+            cluster.stop(id);
+        }
         // The process has exited, so this call only reports the stop.
         RollAction::ReportStop if node == RolledNode::Down => _ = cluster.crash(id, false),
         RollAction::Start => cluster.start(id),
