@@ -15,7 +15,7 @@ use crate::{
 };
 use bytes::BytesMut;
 use protocol::{error_code::ErrorCode, record_batch::BatchHeader, transaction::ProducerIdAndEpoch};
-use runtime::{buggify, rand, time};
+use runtime::{buggify, mutated, rand, time};
 use std::{sync::Arc, time::Duration};
 
 /// A validated batch with its leader replica.
@@ -38,6 +38,8 @@ pub(super) struct TransactionalAppends {
     /// The producer of the first batch. A request has one transactional id, and so one producer.
     producer: Option<ProducerIdAndEpoch>,
     unverified: Vec<ValidBatch>,
+    /// The batches whose guards a marker has invalidated.
+    overtaken: Vec<ValidBatch>,
     has_several_directories: bool,
 }
 
@@ -45,7 +47,14 @@ impl TransactionalAppends {
     pub fn new(services: &Services, transactional_id: Option<String>, api_version: i16) -> Self {
         let operation = SupportedOperation::of_produce(api_version);
         let has_several_directories = services.partitions.has_several_directories();
-        Self { transactional_id, operation, producer: None, unverified: Vec::new(), has_several_directories }
+        Self {
+            transactional_id,
+            operation,
+            producer: None,
+            unverified: Vec::new(),
+            overtaken: Vec::new(),
+            has_several_directories,
+        }
     }
 
     pub fn awaits_verification(&self) -> bool {
@@ -74,7 +83,7 @@ impl TransactionalAppends {
     ) -> Vec<((usize, usize), Result<LogAppendResult, Rejection>)> {
         let (Some(id), Some(producer)) = (self.transactional_id.take(), self.producer) else { return Vec::new() };
         let transaction = ClientTransaction { id: &id, producer, operation: self.operation };
-        let batches = std::mem::take(&mut self.unverified);
+        let mut batches = std::mem::take(&mut self.unverified);
         // A broker that does not know yet that it is the leader remembers nothing of the batches that it rejects, so
         // the producer's pipelined batches overtake their retries.
         if buggify!("not-leader-at-transaction-start") {
@@ -83,15 +92,20 @@ impl TransactionalAppends {
             let not_leader = || Err(Rejection::Code(ErrorCode::NotLeaderOrFollower));
             return batches.iter().map(|batch| (batch.position, not_leader())).collect();
         }
-        let replicas: Vec<_> = batches.iter().map(|batch| batch.replica.clone()).collect();
         let mut outcomes = Vec::new();
-        for (batch, guard) in batches.into_iter().zip(verifier.verify(transaction, &replicas).await) {
-            let position = batch.position;
-            let outcome = match guard {
-                Ok(guard) => self.try_append(batch, Some(guard)).await,
-                Err(error) => Some(Err(self.reject(&batch, error))),
-            };
-            outcomes.extend(outcome.map(|outcome| (position, outcome)));
+        while !batches.is_empty() {
+            let replicas: Vec<_> = batches.iter().map(|batch| batch.replica.clone()).collect();
+            for (batch, guard) in batches.into_iter().zip(verifier.verify(transaction, &replicas).await) {
+                let position = batch.position;
+                let outcome = match guard {
+                    // The append waits if the same leader is starting its next epoch.
+                    Err(VerificationError::Replica(AppendRejection::NotLeader)) => self.try_append(batch, None).await,
+                    Ok(guard) => self.try_append(batch, Some(guard)).await,
+                    Err(error) => Some(Err(self.reject(&batch, error))),
+                };
+                outcomes.extend(outcome.map(|outcome| (position, outcome)));
+            }
+            batches = std::mem::take(&mut self.unverified);
         }
         // A marker has overtaken these guards. It ended the batch's own transaction, unless the producer relies on the
         // leader to add partitions: it may then have changed protocols without waiting for its last markers.
@@ -99,27 +113,36 @@ impl TransactionalAppends {
             SupportedOperation::AddPartition => ErrorCode::ConcurrentTransactions,
             SupportedOperation::Verify | SupportedOperation::VerifyAbortable => ErrorCode::TransactionAbortable,
         });
-        outcomes.extend(self.unverified.iter().map(|batch| (batch.position, Err(self.reject(batch, overtaken)))));
+        outcomes.extend(self.overtaken.iter().map(|batch| (batch.position, Err(self.reject(batch, overtaken)))));
         outcomes
     }
 
-    async fn try_append(&mut self, mut batch: ValidBatch, guard: Option<VerificationGuard>) -> Outcome {
+    async fn try_append(&mut self, mut batch: ValidBatch, mut guard: Option<VerificationGuard>) -> Outcome {
         let (version, header) = (self.operation.version(), batch.header);
         let isolated_from = self.has_several_directories.then(|| batch.replica.clone());
         let append = async move {
             let ValidBatch { replica, bytes, header, acks, .. } = &mut batch;
             let append = || replica.append_transactional(bytes, *header, *acks, version, guard.as_ref());
-            let appended = replica.append_when_ready(append).await;
-            (batch, appended)
+            let mut appended = replica.append_when_ready(append).await;
+            let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
+            let leads_now = is_not_leader && Box::pin(replica.wait_for_next_epoch()).await;
+            if mutated!("new-epoch-rejects-produce", leads_now, false) {
+                // A guard holds for one leader epoch, so the batch may need another verification.
+                guard = None;
+                let append = || replica.append_transactional(bytes, *header, *acks, version, None);
+                appended = replica.append_when_ready(append).await;
+            }
+            (batch, appended, guard.is_some())
         };
-        let (batch, appended) = match isolate(isolated_from, header, append).await {
+        let (batch, appended, has_guard) = match isolate(isolated_from, header, append).await {
             Ok(finished) => finished,
             Err(rejection) => return Some(Err(rejection)),
         };
         match appended {
             Ok(appended) => Some(Ok(appended)),
             Err(AppendError::Rejected(AppendRejection::Unverified)) => {
-                self.unverified.push(batch);
+                let kept = if has_guard { &mut self.overtaken } else { &mut self.unverified };
+                kept.push(batch);
                 None
             }
             Err(error) => {

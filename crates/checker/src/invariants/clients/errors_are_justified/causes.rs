@@ -229,14 +229,14 @@ impl<'a> ErrorResponse<'a> {
         own.into_iter().chain(of_coordinator).any(|ms| self.ledger.now >= self.exchange.sent_at + ms * 1_000_000)
     }
 
-    /// Like [`Ledger::leading_since`]. A batch outside a transaction does not depend on the leader epoch, and after an
+    /// Like [`Ledger::leading_since`]. A Produce request does not depend on the leader epoch, and after an
     /// error a producer without idempotence would write it twice or out of order.
     fn leading_since(&self, tp: TopicPartition) -> u64 {
         let (ledger, broker) = (self.ledger, self.exchange.broker);
-        let is_plain = self.exchange.is(&[api::PRODUCE]) && self.entry.transactional_id.is_none();
+        let is_produce = self.exchange.is(&[api::PRODUCE]);
         let is_leader = ledger.image.partition(tp).is_some_and(|state| state.leader == Some(broker));
         let is_intact = !ledger.is_corrupt(broker, tp) && !ledger.has_permanent_loss(tp);
-        match ledger.replica(broker, tp).filter(|it| it.leading.is_some() && is_plain && is_leader && is_intact) {
+        match ledger.replica(broker, tp).filter(|it| it.leading.is_some() && is_produce && is_leader && is_intact) {
             Some(replica) => replica.elected_at.max(ledger.health.undisturbed_since(&[broker])),
             None => ledger.leading_since(broker, tp),
         }
