@@ -23,6 +23,7 @@ mod prefetching;
 mod producers;
 pub mod purgatory;
 mod quarantine;
+mod read_replica;
 pub mod rejection;
 pub mod replicating;
 mod stalls;
@@ -36,7 +37,7 @@ use crate::event::ReplicaEvent;
 use crate::metrics::ReplicaTraffic;
 use appending::AckError;
 use changes::{ChangeTracker, TrackedLog};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use config::{ReplicaConfig, ThrottledRoles};
 use context::{QueuedIsrProposal, ReplicaContext, monotonic_now};
 use isr::{IsrProposal, IsrResponse};
@@ -46,10 +47,7 @@ use purgatory::Purgatory;
 use runtime::disk::DiskLock;
 use runtime::sync::{LockGuard, LockRank, Notify};
 use runtime::{buggify, mutated, observe, rand, sometimes, task, time};
-use state::{
-    AlterPartitionResult, PartitionState, PartitionUpdate, ReplicaEffects, ReplicaRole, RoleTransition,
-    initial_high_watermark,
-};
+use state::{PartitionState, PartitionUpdate, ReplicaEffects, ReplicaRole, RoleTransition, initial_high_watermark};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -264,11 +262,7 @@ impl Partition {
                 UpdateResult::Ignored
             }
             RoleTransition::StillLeader => {
-                if replica.state.isr() != isr {
-                    sometimes!(replica.state.isr().len() < isr.len(), "the ISR shrank");
-                    self.emit_isr_committed(&replica);
-                }
-                self.reevaluate(&mut replica);
+                self.on_isr_committed(&mut replica, &isr);
                 UpdateResult::StillLeader
             }
             RoleTransition::Elected { leader_epoch, start } => {
@@ -302,8 +296,6 @@ impl Partition {
                         log_end_offset: replica.state.log_end_offset(),
                         high_watermark: replica.state.high_watermark(),
                     });
-                } else if !update.isr.contains(&self.context.local) {
-                    replica.purgatory.wake_consumers();
                 }
                 UpdateResult::Follows { new_epoch, leader_epoch, leader }
             }
@@ -313,28 +305,25 @@ impl Partition {
     /// Applies the AlterPartition response to a proposal. Returns the proposal if it must be retried.
     pub fn on_isr_response(&self, proposal: &IsrProposal, response: &IsrResponse) -> Option<IsrProposal> {
         let mut replica = self.replica.lock();
-        match replica.state.on_isr_response(proposal.id, proposal.leader_epoch, response, monotonic_now()) {
-            AlterPartitionResult::Stale | AlterPartitionResult::AwaitsMetadata => None,
-            AlterPartitionResult::Retry(retry) => Some(retry),
-            AlterPartitionResult::RolledBack => {
-                self.reevaluate(&mut replica);
-                None
-            }
-            AlterPartitionResult::Committed => {
-                self.emit_isr_committed(&replica);
-                self.reevaluate(&mut replica);
-                None
-            }
-        }
+        let isr = replica.state.isr();
+        let is_undecided = replica.state.on_isr_response(proposal, response, monotonic_now());
+        self.on_isr_committed(&mut replica, &isr);
+        is_undecided.then(|| proposal.clone())
     }
 
-    fn emit_isr_committed(&self, replica: &Replica) {
-        observe::emit(|| ReplicaEvent::IsrCommitted {
-            partition: self.id,
-            leader_epoch: replica.state.leader_epoch(),
-            partition_epoch: replica.state.partition_epoch(),
-            isr: replica.state.isr(),
-        });
+    /// Acts on a state from the controller, before which the ISR was `before`.
+    fn on_isr_committed(&self, replica: &mut LockGuard<'_, Replica>, before: &SortedSet<BrokerId>) {
+        let isr = replica.state.isr();
+        if isr != *before {
+            sometimes!(isr.len() < before.len(), "the ISR shrank");
+            observe::emit(|| ReplicaEvent::IsrCommitted {
+                partition: self.id,
+                leader_epoch: replica.state.leader_epoch(),
+                partition_epoch: replica.state.partition_epoch(),
+                isr,
+            });
+        }
+        self.reevaluate(replica);
     }
 
     /// Proposes to remove lagging followers from the ISR. Called every half `replica.lag.time.max.ms` while the

@@ -432,12 +432,13 @@ impl Fetch {
             use ErrorCode::{FencedLeaderEpoch, KafkaStorageError, NotLeaderOrFollower};
             matches!(result, Err(KafkaStorageError | NotLeaderOrFollower | FencedLeaderEpoch))
         };
-        // No wait may follow the check for stale slices.
         if self.follower.is_none() && results.partitions.iter().any(depends_on_image) {
             Box::pin(self.services.metadata.await_publication()).await;
         }
         for (requested, result) in self.requested().zip(&mut results.partitions) {
-            if matches!((&requested.replica, &*result), (Ok(replica), Ok(fetched)) if replica.is_stale(fetched)) {
+            if let (Ok(replica), Ok(fetched)) = (&requested.replica, &mut *result)
+                && !replica.pin(fetched)
+            {
                 *result = Err(ErrorCode::NotLeaderOrFollower);
             }
         }

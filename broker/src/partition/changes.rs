@@ -155,12 +155,12 @@ impl Partition {
     }
 
     /// Schedules the ISR check unless it can have no effect, however much time passes: on a leader, if every record is
-    /// committed and every follower is in the ISR and at the log end (`ReplicaState.isCaughtUp`).
+    /// committed, and every follower is in the metadata's ISR and at the log end (`ReplicaState.isCaughtUp`).
     pub(super) fn schedule_isr_check(&self, Replica { state, .. }: &Replica) {
         let Some(progress) = state.follower_progress() else { return };
         let end = state.log_end_offset();
         let has_all = |(follower, reached)| reached == end && progress.isr().contains(&follower);
-        if state.high_watermark() < end || !progress.followers().all(has_all) {
+        if state.high_watermark() < end || !progress.followers().all(has_all) || state.is_ahead_of_metadata() {
             self.changes.schedule(Job::IsrCheck);
         }
     }

@@ -8,9 +8,8 @@
 //! transactions among its records. On an async thread a fetch reads only the page cache; after a miss,
 //! `broker/src/partition/prefetching.rs` loads the data on the disk's threads.
 //!
-//! A follower serves consumers by the same rules, unless `broker/src/partition/state/read_replica.rs` forbids it or it
-//! is about to discard records. It truncates below its high watermark only after a loss or for a repair, so no other
-//! truncation changes a slice that a consumer gets. [`Partition::is_stale`] covers those up to the response.
+//! A follower serves consumers by the same rules, unless `broker/src/partition/read_replica.rs` sends them away.
+//! [`Partition::pin`] keeps a truncation from changing the records of a response.
 
 use super::context::monotonic_now;
 use super::isr::FollowerFetch;
@@ -22,9 +21,9 @@ use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
-use runtime::disk::{self, CacheMiss, DiskWork};
+use runtime::disk::{self, CacheMiss, DiskWork, PinMode};
 use runtime::sync::LockGuard;
-use runtime::{buggify, mutated, observe, reachable, sometimes};
+use runtime::{buggify, mutated, observe, sometimes};
 use std::{
     ops::{ControlFlow, Range},
     sync::Arc,
@@ -81,7 +80,9 @@ pub struct LogReadResult {
     /// retry.
     pub uncached_bytes: Option<usize>,
     /// The log generation at which the records were located.
-    generation: u64,
+    pub(super) generation: u64,
+    /// Whether a follower located the records.
+    pub(super) is_from_follower: bool,
 }
 
 /// The records that a read found, with their aborted transactions if the reader needs them.
@@ -168,11 +169,20 @@ impl Partition {
         Ok(())
     }
 
-    /// Returns whether the log was truncated or moved after these records were located, which invalidates the slice.
-    /// A stalled disk does too, because sending the slice might block.
-    pub fn is_stale(&self, fetched: &LogReadResult) -> bool {
-        let generation = || self.replica.lock().log_generation();
-        fetched.records.is_some() && self.unless_stalled(generation) != Some(fetched.generation)
+    /// Makes the sending of these records fail if a truncation removes them, which closes the connection. Returns false
+    /// if the log was truncated or moved already, or if its disk is stalled, because sending might then block.
+    ///
+    /// A follower also copies the records, because it may truncate at any time. A leader keeps `sendfile`, with the
+    /// remaining risk that [`PinMode::ZeroCopy`] describes.
+    #[must_use]
+    pub fn pin(&self, fetched: &mut LogReadResult) -> bool {
+        let Some(LogSlice { slice, .. }) = &mut fetched.records else { return true };
+        let mode = if fetched.is_from_follower { PinMode::Copy } else { PinMode::ZeroCopy };
+        // In this order, either the pin or the generation notices each truncation.
+        if mutated!("truncated-while-sent", !slice.is_empty(), false) {
+            slice.file = slice.file.pinned(mode);
+        }
+        self.unless_stalled(|| self.replica.lock().log_generation()) == Some(fetched.generation)
     }
 
     async fn on_disk_thread<T: Send + 'static>(
@@ -255,19 +265,8 @@ impl Partition {
             max_offset,
             uncached_bytes,
             generation: replica.log_generation(),
+            is_from_follower: !replica.state.is_elected(),
         })
-    }
-
-    /// Returns a result without records that sends a consumer to one of the `candidates`, if this replica is the leader
-    /// and one of them can serve the position (`ReplicaManager.readFromLog`).
-    pub fn redirect(&self, position: &FetchPosition, candidates: &[BrokerId]) -> Option<LogReadResult> {
-        if candidates.is_empty() {
-            return None;
-        }
-        let replica = self.replica.lock();
-        let follower = replica.state.preferred_read_replica(position, candidates)?;
-        reachable!("leader sent a consumer to a follower");
-        Some(replica.redirection(position, follower))
     }
 
     fn emit_served(
@@ -280,8 +279,8 @@ impl Partition {
     ) {
         let (partition, state) = (self.id, &replica.state);
         let to = found.records.as_ref().map_or(from, |records| records.next_offset);
-        if from < to && matches!(state.role(), ReplicaRole::Follower) {
-            reachable!("follower served a consumer");
+        if matches!(state.role(), ReplicaRole::Follower) {
+            sometimes!(from < to, "follower served a consumer");
             observe::emit(|| ReplicaEvent::FollowerServed { partition, leader_epoch: state.leader_epoch(), from, to });
         }
         if isolation == IsolationLevel::ReadCommitted {
@@ -387,7 +386,7 @@ impl Partition {
         let mut replica = self.replica.lock();
         let high_watermark = replica.state.high_watermark();
         let last_stable_offset = replica.fetchable_stable_offset();
-        let is_valid = replica.state.check_position(position, reader).is_ok();
+        let is_valid = replica.state.check_position(position, reader).is_ok() && !replica.turns_away(position, reader);
         if !is_valid || replica.state.upper_bound(reader, last_stable_offset) != max_offset {
             wait.notify();
             return;
@@ -522,7 +521,7 @@ impl Partition {
 
 impl Replica {
     /// Returns the last stable offset for a fetch.
-    fn fetchable_stable_offset(&self) -> Offset {
+    pub(super) fn fetchable_stable_offset(&self) -> Offset {
         let high_watermark = self.state.high_watermark();
         let stable = self.log.last_stable_offset(high_watermark);
         mutated!(
@@ -539,33 +538,4 @@ impl Replica {
 /// Returns the end offset of `leader_epoch` in `log`, or of the largest epoch below it.
 pub(super) fn epoch_end(log: &storage::Log, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
     log.end_offset_for(leader_epoch).map(|end| EpochEnd { leader_epoch: end.leader_epoch, end_offset: end.end_offset })
-}
-
-impl Replica {
-    /// Returns whether a consumer must go to the leader: this follower is out of sync, is about to discard records, or
-    /// has deleted the offset, which the leader may still have.
-    fn turns_away(&self, position: &FetchPosition, reader: &FetchOrigin) -> bool {
-        let is_deleted = || !self.state.is_leader() && position.fetch_offset < self.state.log_start_offset();
-        matches!(reader, FetchOrigin::Consumer { .. })
-            && match self.state.check_position(position, reader) {
-                Ok(()) => self.is_discarding() || is_deleted(),
-                Err(rejection) => rejection == FetchRejection::NotInSync,
-            }
-    }
-
-    /// Returns a result without records that sends a consumer to `broker`.
-    fn redirection(&self, position: &FetchPosition, broker: BrokerId) -> LogReadResult {
-        LogReadResult {
-            records: None,
-            aborted_transactions: Vec::new(),
-            diverging: None,
-            preferred_read_replica: Some(broker),
-            high_watermark: self.state.high_watermark(),
-            last_stable_offset: self.fetchable_stable_offset(),
-            log_start_offset: self.state.log_start_offset(),
-            max_offset: position.fetch_offset,
-            uncached_bytes: None,
-            generation: self.log_generation(),
-        }
-    }
 }

@@ -5,10 +5,11 @@
 //! forget to. When it no longer holds, the watch ends and reports the replica to its session.
 //!
 //! A follower stays caught up on the partitions that its leader skips: when a watch ends, the leader credits the
-//! follower with the session's last request. Kafka visits every partition of a session in each fetch.
+//! follower with the session's last request. In the same way, each response renews the leases of the replicas that
+//! the follower skips. Kafka visits every partition of a session in each fetch.
 
 use super::isr::FollowerFetch;
-use super::state::FollowerPosition;
+use super::state::{FollowerPosition, PartitionState};
 use super::{Partition, Replica};
 use protocol::ids::{LeaderEpoch, MonotonicMillis, Offset, TopicPartition};
 use runtime::sync::{Lock, LockRank, Notify};
@@ -29,7 +30,7 @@ pub enum IdleCondition {
         /// The leader's log start offset, as the follower knows it.
         log_start_offset: Offset,
     },
-    /// The follower is ready to fetch, from the position that it has already sent.
+    /// The follower has a lease, and is ready to fetch from the position that it has already sent.
     Follower(FollowerPosition),
 }
 
@@ -37,7 +38,7 @@ pub enum IdleCondition {
 pub struct ChangedReplicas {
     partitions: Lock<Vec<TopicPartition>>,
     added: Notify,
-    /// On a leader, the time of the session's last request.
+    /// The time of the session's last request on a leader, and of its last response on a follower.
     fetched_at: AtomicU64,
 }
 
@@ -86,7 +87,7 @@ impl ChangedReplicas {
         }
     }
 
-    /// Records a request of the follower, which counts for every partition that the session still watches.
+    /// Records a fetch, which counts for every partition that the session still watches.
     pub fn on_request(&self, now: MonotonicMillis) {
         self.fetched_at.store(now.0, SeqCst);
     }
@@ -105,6 +106,25 @@ impl ChangedReplicas {
 impl fmt::Debug for ChangedReplicas {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ChangedReplicas").finish_non_exhaustive()
+    }
+}
+
+impl IdleCondition {
+    /// Records a fetch that skipped the replica while this condition held.
+    fn credit(&self, state: &mut PartitionState, at: MonotonicMillis) {
+        match self {
+            Self::Leader { fetch, leader_epoch, .. } => state.on_idle_fetch(fetch.follower, *leader_epoch, at),
+            Self::Follower(position) => state.on_idle_response(position.leader_epoch, at),
+        }
+    }
+}
+
+impl WatchLink {
+    /// Returns the time of the last fetch that included the partition, and whether the session still watches it.
+    fn fetched_at(&self) -> (MonotonicMillis, bool) {
+        // In this order, a fetch that no longer includes the partition cannot count.
+        let latest = self.changes.fetched_at();
+        self.last_fetched_at.get().map_or((latest, true), |last| (*last, false))
     }
 }
 
@@ -141,10 +161,18 @@ impl Replica {
                     && self.state.is_idle_for(fetch, *leader_epoch)
             }
             IdleCondition::Follower(position) => {
-                self.fetch_pause().is_none()
+                self.state.is_leased()
+                    && self.fetch_pause().is_none()
                     && !self.needs_producer_state()
                     && self.follower_position(position.leader_epoch) == Some(*position)
             }
+        }
+    }
+
+    /// Records the fetches that have skipped this replica so far.
+    pub(super) fn credit_idle_fetches(&mut self) {
+        for Watcher { condition, link } in &self.watchers {
+            condition.credit(&mut self.state, link.fetched_at().0);
         }
     }
 
@@ -155,15 +183,12 @@ impl Replica {
         }
         let mut watchers = std::mem::take(&mut self.watchers);
         watchers.retain(|Watcher { condition, link }| {
-            // In this order, a request that no longer includes the partition cannot count.
-            let (fetched_at, last_fetched_at) = (link.changes.fetched_at(), link.last_fetched_at.get().copied());
-            if last_fetched_at.is_none() && mutated!("idle-partition-never-wakes", self.is_idle(condition), true) {
+            let (fetched_at, is_watched) = link.fetched_at();
+            if is_watched && mutated!("idle-partition-never-wakes", self.is_idle(condition), true) {
                 return true;
             }
-            if let IdleCondition::Leader { fetch, leader_epoch, .. } = condition {
-                self.state.on_idle_fetch(fetch.follower, *leader_epoch, last_fetched_at.unwrap_or(fetched_at));
-            }
-            if last_fetched_at.is_none() {
+            condition.credit(&mut self.state, fetched_at);
+            if is_watched {
                 reachable!("a replica that fetches skipped is no longer idle");
                 link.changes.add(link.tp);
             }

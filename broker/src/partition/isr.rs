@@ -18,18 +18,14 @@
 //! - `broker/src/replication/isr_updates.rs` sends ISR changes to the controller.
 //! - `broker/src/replica_manager/checkpoints.rs` writes it to disk, as a hint for the next start.
 
+use super::state::PartitionUpdate;
 use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};
 use std::time::Duration;
 
-/// The backoff before the next ISR expansion after the controller rejects a proposal, for example with
-/// `INELIGIBLE_REPLICA`.
+/// The backoff before the next ISR expansion after the controller rejects a proposal with `INELIGIBLE_REPLICA`.
 const EXPAND_BACKOFF: Duration = Duration::from_millis(100);
-
-/// How long a leader waits for the metadata after its proposal was superseded. A restore of the quorum may have undone
-/// the bump of the partition epoch, so that it never arrives.
-const SUPERSEDED_WAIT: Duration = Duration::from_secs(30);
 
 /// The broker metadata that determines whether a replica may join the ISR (KIP-841, KIP-858, KIP-903).
 pub trait BrokerLookup {
@@ -58,15 +54,9 @@ pub struct FollowerFetch {
     pub high_watermark: Option<Offset>,
 }
 
-/// Identifies one proposal of a leader, so that a late response to an earlier proposal can be discarded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ProposalId(pub u64);
-
 /// A new ISR that the leader requests the controller to commit (AlterPartition, KIP-497).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
-    /// The id that matches the response to this proposal.
-    pub id: ProposalId,
     /// The leader epoch in which the proposal is made.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch on which the proposal is based.
@@ -88,49 +78,33 @@ impl IsrProposal {
     }
 }
 
-/// The controller's AlterPartition response for one proposal.
+/// A state of a partition that the controller has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IsrResponse {
-    /// The controller committed a new ISR.
-    Committed {
-        /// The leader epoch in the controller's response.
-        leader_epoch: LeaderEpoch,
-        /// The partition epoch after the change.
-        partition_epoch: PartitionEpoch,
-        /// The complete ISR after the change.
-        isr: SortedSet<BrokerId>,
-    },
-    /// The controller rejected a member as ineligible, and bumped the partition epoch, so that no earlier copy of the
-    /// request can succeed.
-    Superseded,
-    /// The controller rejected the proposal, or the request failed.
-    Rejected(ErrorCode),
+pub struct CommittedIsr {
+    /// The leader epoch of the state.
+    pub leader_epoch: LeaderEpoch,
+    /// The partition epoch, which orders the states of one leader epoch.
+    pub partition_epoch: PartitionEpoch,
+    /// All members, including the leader.
+    pub isr: SortedSet<BrokerId>,
+    /// The effective `min.insync.replicas` at the time.
+    pub min_isr: usize,
 }
 
-/// The leader's reaction to an AlterPartition error (`Partition.handleAlterPartitionError`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IsrErrorAction {
-    /// The proposal was not applied and never will be. The leader reverts to the committed ISR.
-    RollBack,
-    /// The proposal may have been applied, and the local metadata is stale. It stays in flight until newer metadata
-    /// arrives.
-    AwaitMetadata,
-    /// The outcome is unknown. The leader retries the same proposal.
-    Retry,
+/// The result of one proposal in an AlterPartition request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IsrResponse {
+    /// Why the controller rejected the proposal or the request failed, or `ErrorCode::None`.
+    pub error: ErrorCode,
+    /// The state after the controller's decision, unless the request failed or another broker leads.
+    pub committed: Option<CommittedIsr>,
 }
 
-/// Classifies an AlterPartition error code.
 #[instrumentation::mutate]
-pub fn error_action(error: ErrorCode) -> IsrErrorAction {
-    match error {
-        ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica => IsrErrorAction::RollBack,
-        ErrorCode::UnknownTopicOrPartition
-        | ErrorCode::UnknownTopicId
-        | ErrorCode::FencedLeaderEpoch
-        | ErrorCode::InvalidUpdateVersion
-        | ErrorCode::InvalidRequest
-        | ErrorCode::NewLeaderElected => IsrErrorAction::AwaitMetadata,
-        _ => IsrErrorAction::Retry,
+impl IsrResponse {
+    /// Returns a result that says nothing about the partition.
+    pub fn failed(error: ErrorCode) -> Self {
+        Self { error, committed: None }
     }
 }
 
@@ -141,6 +115,7 @@ struct FetchState {
     log_start_offset: Offset,
     broker_epoch: BrokerEpoch,
     fetched_at: MonotonicMillis,
+    first_fetched_at: MonotonicMillis,
     /// The highest leader log end offset at this fetch or any earlier one.
     leader_end_at_fetch: Offset,
 }
@@ -152,12 +127,14 @@ struct Follower {
     progress: Option<FetchState>,
     /// The last time at which the follower was caught up with the leader's log end offset.
     caught_up_at: Option<MonotonicMillis>,
+    /// Whether the controller has rejected the follower for a reason that the metadata may not show yet.
+    is_ineligible: bool,
 }
 
 #[instrumentation::mutate]
 impl Follower {
     fn new(broker_id: BrokerId, caught_up_at: Option<MonotonicMillis>) -> Self {
-        Self { broker_id, progress: None, caught_up_at }
+        Self { broker_id, progress: None, caught_up_at, is_ineligible: false }
     }
 
     /// Returns the follower's log end offset, or a value below every offset until it has fetched in this leader epoch.
@@ -183,11 +160,8 @@ pub struct FollowerProgress {
     /// The committed ISR.
     isr: SortedSet<BrokerId>,
     in_flight: Option<IsrProposal>,
-    proposals: u64,
     /// The earliest time at which an ISR expansion may be proposed.
     expand_from: MonotonicMillis,
-    /// The time until which no follower joins the ISR, unless newer metadata arrives.
-    superseded_until: MonotonicMillis,
 }
 
 #[instrumentation::mutate]
@@ -201,9 +175,7 @@ impl FollowerProgress {
             followers: Vec::new(),
             isr: SortedSet::new(),
             in_flight: None,
-            proposals: 0,
             expand_from: MonotonicMillis(0),
-            superseded_until: MonotonicMillis(0),
         }
     }
 
@@ -212,7 +184,8 @@ impl FollowerProgress {
     ///
     /// # Panics
     /// If the leader or an ISR member is not in `replicas`.
-    pub fn assign(&mut self, replicas: &[BrokerId], isr: &[BrokerId], now: MonotonicMillis) {
+    pub fn assign(&mut self, update: &PartitionUpdate<'_>, now: MonotonicMillis) {
+        let PartitionUpdate { replicas, isr, partition_epoch, .. } = *update;
         assert!(replicas.contains(&self.local), "leader {} is not in the replicas {replicas:?}", self.local);
         self.followers.retain(|follower| replicas.contains(&follower.broker_id));
         for replica in replicas.iter().filter(|replica| **replica != self.local) {
@@ -221,18 +194,24 @@ impl FollowerProgress {
             }
         }
         self.followers.sort_by_key(|follower| follower.broker_id);
-        self.isr = isr.iter().copied().collect();
+        self.followers.iter_mut().for_each(|follower| follower.is_ineligible = false);
+        self.commit(partition_epoch, isr.iter().copied().collect());
         assert!(
             self.isr.iter().all(|member| replicas.contains(member)),
             "ISR {isr:?} is not a subset of replicas {replicas:?}"
         );
     }
 
-    /// Discards the in-flight proposal after newer metadata arrives. The proposal is based on an older partition epoch,
-    /// so it either was already applied or never will be.
-    pub fn clear_in_flight(&mut self) {
-        self.in_flight = None;
-        self.superseded_until = MonotonicMillis(0);
+    /// Sets the committed ISR; nothing else changes it. That ends the proposal in flight if a late copy of its request
+    /// would be rejected, or would change nothing.
+    pub fn commit(&mut self, partition_epoch: PartitionEpoch, isr: SortedSet<BrokerId>) {
+        self.in_flight.take_if(|proposal| proposal.partition_epoch < partition_epoch || proposal.isr() == isr);
+        self.isr = isr;
+    }
+
+    /// Returns whether `isr` consists of this leader and any of its followers.
+    pub fn is_valid_isr(&self, isr: &SortedSet<BrokerId>) -> bool {
+        isr.contains(&self.local) && isr.iter().all(|member| *member == self.local || self.is_follower(*member))
     }
 
     /// Returns the committed ISR.
@@ -272,6 +251,12 @@ impl FollowerProgress {
     /// Returns a follower's log start offset, if it has fetched in this leader epoch.
     pub fn log_start_offset_of(&self, follower: BrokerId) -> Option<Offset> {
         self.follower(follower)?.progress.map(|progress| progress.log_start_offset)
+    }
+
+    /// Returns the times of a follower's first and last known fetch in this leader epoch, if it has fetched.
+    pub fn fetch_times(&self, follower: BrokerId) -> Option<(MonotonicMillis, MonotonicMillis)> {
+        let Follower { progress, caught_up_at, .. } = self.follower(follower)?;
+        progress.map(|it| (it.first_fetched_at, caught_up_at.map_or(it.fetched_at, |at| at.max(it.fetched_at))))
     }
 
     /// Returns each follower with its log end offset or [`Offset::UNKNOWN`], ordered by broker id.
@@ -335,6 +320,7 @@ impl FollowerProgress {
             log_start_offset: fetch.log_start_offset,
             broker_epoch: fetch.broker_epoch,
             fetched_at: now,
+            first_fetched_at: follower.progress.map_or(now, |progress| progress.first_fetched_at),
             leader_end_at_fetch: leader_end.max(leader_end_before),
         });
     }
@@ -393,8 +379,7 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> Option<IsrProposal> {
-        let backs_off = now < self.expand_from || now < self.superseded_until;
-        if self.in_flight.is_some() || backs_off || self.isr.len() > self.followers.len() {
+        if self.in_flight.is_some() || now < self.expand_from || self.isr.len() > self.followers.len() {
             return None;
         }
         let has_enough = |end: Offset| {
@@ -418,43 +403,19 @@ impl FollowerProgress {
         Some(self.propose(leader_epoch, partition_epoch, proposed))
     }
 
-    /// Proposes to remove the members that have not been caught up within `replica.lag.time.max.ms`, unless a proposal
-    /// is in flight (`Partition.maybeShrinkIsr`).
-    ///
-    /// The maximal ISR does not shrink yet, because the proposal may fail.
-    pub fn propose_shrink(
-        &mut self,
-        leader_epoch: LeaderEpoch,
-        partition_epoch: PartitionEpoch,
-        log_end_offset: Offset,
-        now: MonotonicMillis,
-    ) -> Option<IsrProposal> {
-        if self.in_flight.is_some() {
-            return None;
-        }
+    /// Returns the members of the ISR that have been caught up within `replica.lag.time.max.ms`
+    /// (`Partition.maybeShrinkIsr`).
+    pub fn caught_up_members(&self, log_end_offset: Offset, now: MonotonicMillis) -> SortedSet<BrokerId> {
         let stays = |member: &BrokerId| {
             let follower = self.follower(*member);
             follower.is_none_or(|follower| follower.is_caught_up(log_end_offset, now, self.lag_max))
         };
-        let staying: SortedSet<BrokerId> = self.isr.iter().copied().filter(stays).collect();
-        (staying.len() < self.isr.len()).then(|| self.propose(leader_epoch, partition_epoch, staying))
+        self.isr.iter().copied().filter(stays).collect()
     }
 
-    /// Returns the in-flight proposal if its id is `id`.
-    pub fn in_flight(&self, id: ProposalId) -> Option<&IsrProposal> {
-        self.in_flight.as_ref().filter(|proposal| proposal.id == id)
-    }
-
-    /// Sets the committed ISR and clears the in-flight proposal.
-    pub fn commit(&mut self, isr: SortedSet<BrokerId>) {
-        assert!(isr.contains(&self.local), "leader {} is not in the ISR {isr:?}", self.local);
-        self.isr = isr;
-        self.in_flight = None;
-    }
-
-    /// Reverts to the committed ISR after the in-flight proposal was definitively rejected.
-    pub fn roll_back(&mut self) {
-        self.in_flight = None;
+    /// Returns the proposal in flight, if any.
+    pub fn in_flight(&self) -> Option<&IsrProposal> {
+        self.in_flight.as_ref()
     }
 
     /// Delays the next expansion after a rejection, even one that the metadata has overtaken: the controller writes a
@@ -463,26 +424,26 @@ impl FollowerProgress {
         self.expand_from = now.plus(EXPAND_BACKOFF.as_millis() as u64);
     }
 
-    /// Reverts to the committed ISR, and neither proposes nor waits for other followers until newer metadata arrives.
-    /// An expansion is certain to fail before that, and its members would hold back the high watermark.
-    pub fn supersede(&mut self, now: MonotonicMillis) {
-        self.roll_back();
-        self.superseded_until = now.plus(SUPERSEDED_WAIT.as_millis() as u64);
+    /// Neither proposes nor waits for the followers that a rejected proposal would have added, until [`Self::assign`]
+    /// brings the metadata of the rejection.
+    pub fn mark_ineligible(&mut self, rejected: &IsrProposal) {
+        for follower in &mut self.followers {
+            follower.is_ineligible |= rejected.contains(follower.broker_id) && !self.isr.contains(&follower.broker_id);
+        }
     }
 
-    fn propose(
+    /// Puts a proposal in flight. The maximal ISR loses no member yet, because the proposal may fail.
+    pub(super) fn propose(
         &mut self,
         leader_epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
         proposed: SortedSet<BrokerId>,
     ) -> IsrProposal {
-        self.proposals += 1;
         let epoch_of = |member: BrokerId| {
             let progress = self.follower(member).and_then(|follower| follower.progress);
             progress.map_or(BrokerEpoch::UNKNOWN, |progress| progress.broker_epoch)
         };
         let proposal = IsrProposal {
-            id: ProposalId(self.proposals),
             leader_epoch,
             partition_epoch,
             members: proposed.into_iter().map(|member| (member, epoch_of(member))).collect(),
@@ -517,9 +478,7 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> bool {
-        now >= self.superseded_until
-            && follower.is_caught_up(leader_end, now, self.lag_max)
-            && self.is_eligible(follower, brokers)
+        follower.is_caught_up(leader_end, now, self.lag_max) && self.is_eligible(follower, brokers)
     }
 
     /// Returns whether the controller would accept the follower into the ISR: its broker is active, and it has fetched
@@ -535,6 +494,7 @@ impl FollowerProgress {
         };
         runtime::mutated!("fenced-joins-isr", is_active, true)
             && follower.progress.is_some_and(same_incarnation)
+            && !follower.is_ineligible
             && !brokers.has_offline_replica(follower.broker_id)
     }
 }

@@ -14,7 +14,10 @@
 //! produces keep waiting then, and so do coordinators and markers: after an error, a producer without idempotence would
 //! write its batch again. They fail only when the replica stops leading, because a follower may truncate their records.
 //!
-//! This also holds if the broker has skipped metadata in which another broker led. The replica has truncated nothing,
+//! Two kinds of waiting request do end, and neither has written anything. A fetch that names the old epoch is fenced
+//! (KIP-320). A coordinator loads its shard again, so the members of a pending rebalance must join again.
+//!
+//! Waiting is also safe if the broker has skipped metadata in which another broker led. The replica has truncated nothing,
 //! so the offsets still name the same records. The high watermark passes them only when each member of the ISR has
 //! fetched in the new epoch, and so has dropped whatever the other leader wrote there.
 

@@ -107,7 +107,7 @@ pub enum FetchRejection {
     /// The request requires the leader, and this replica is not the leader (`NOT_LEADER_OR_FOLLOWER`).
     #[error("this broker does not lead the partition")]
     NotLeader,
-    /// This follower is outside the ISR, or about to truncate its log, so it serves no consumers
+    /// This follower has no lease, or is about to truncate its log, so it serves no consumers
     /// (`NOT_LEADER_OR_FOLLOWER`).
     #[error("this follower is not in sync with the leader")]
     NotInSync,

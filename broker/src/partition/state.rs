@@ -3,11 +3,11 @@
 //! It never touches the log. The owner reports appends and truncations, and applies the returned effects. Driven by
 //! [`crate::partition`] under the replica's lock.
 
+mod committed_isr;
 mod deletion;
 mod flushed;
 mod idle;
 mod invariants;
-mod isr_response;
 mod read_replica;
 
 use super::isr::{BrokerLookup, FollowerFetch, FollowerProgress, IsrProposal};
@@ -19,7 +19,6 @@ use std::time::Duration;
 pub use super::position::{
     EpochEnd, FetchOrigin, FetchPlan, FetchPosition, FollowerPosition, IsolationLevel, Truncation,
 };
-pub use isr_response::AlterPartitionResult;
 
 /// The replication role of a replica.
 #[derive(Clone, Debug)]
@@ -98,6 +97,10 @@ pub struct PartitionState {
     /// Whether the latest applied metadata has a leader, and this replica in the ISR.
     is_in_sync: bool,
     min_insync_replicas: usize,
+    /// The `min.insync.replicas` that came with the ISR, while that ISR is ahead of the metadata.
+    min_isr_ahead: Option<usize>,
+    /// When the leader of this epoch last renewed this follower's lease to serve consumers, unless it was revoked.
+    lease_renewed_at: Option<MonotonicMillis>,
     log_start_offset: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
@@ -127,6 +130,8 @@ impl PartitionState {
             replicas: Vec::new(),
             is_in_sync: false,
             min_insync_replicas: 1,
+            min_isr_ahead: None,
+            lease_renewed_at: None,
             log_start_offset,
             log_end_offset,
             high_watermark,
@@ -197,7 +202,7 @@ impl PartitionState {
     /// Returns the ISR size that acks=all requires: `min.insync.replicas`, capped at the number of replicas
     /// (`Partition.effectiveMinIsr`).
     pub fn effective_min_isr(&self) -> usize {
-        self.min_insync_replicas.min(self.replicas.len().max(1))
+        self.min_insync_replicas.min(self.replicas.len().max(1)).max(self.min_isr_ahead.unwrap_or(0))
     }
 
     /// Sets the topic's `min.insync.replicas`. The caller must then call [`Self::reevaluate`].
@@ -207,16 +212,18 @@ impl PartitionState {
 
     /// Applies the partition's metadata (`Partition.makeLeader`, `Partition.makeFollower`).
     ///
-    /// An older partition epoch is ignored. The current one may arrive after the AlterPartition response that created
-    /// it, and must not discard a proposal sent since then. Follower progress is reset if and only if the leader epoch
-    /// increases.
+    /// A state that is older than the replica's is ignored (`broker/src/partition/state/committed_isr.rs`). Follower
+    /// progress is reset if and only if the leader epoch increases.
     pub fn on_metadata(&mut self, update: &PartitionUpdate<'_>, now: MonotonicMillis) -> RoleTransition {
         let offline = matches!(self.role, ReplicaRole::Offline);
-        if offline || update.partition_epoch < self.partition_epoch || update.leader_epoch < self.leader_epoch {
+        if offline || (update.leader_epoch, update.partition_epoch) < (self.leader_epoch, self.partition_epoch) {
             return RoleTransition::Ignored;
         }
-        let newer = update.partition_epoch > self.partition_epoch;
         let new_epoch = update.leader_epoch > self.leader_epoch;
+        if new_epoch {
+            self.lease_renewed_at = None;
+        }
+        self.min_isr_ahead = None;
         self.partition_epoch = update.partition_epoch;
         self.leader_epoch = update.leader_epoch;
         self.leader = update.leader;
@@ -230,7 +237,7 @@ impl PartitionState {
         if new_epoch {
             let start = self.log_end_offset;
             let mut progress = FollowerProgress::new(self.local, self.lag_max, start);
-            progress.assign(update.replicas, update.isr, now);
+            progress.assign(update, now);
             self.role = ReplicaRole::BecomingLeader(progress);
             self.assert_invariants();
             return RoleTransition::Elected { leader_epoch: update.leader_epoch, start };
@@ -241,10 +248,7 @@ impl PartitionState {
                 panic!("broker {} became leader within leader epoch {}", self.local, self.leader_epoch)
             }
         };
-        if newer {
-            progress.clear_in_flight();
-        }
-        progress.assign(update.replicas, update.isr, now);
+        progress.assign(update, now);
         self.assert_invariants();
         RoleTransition::StillLeader
     }
@@ -461,6 +465,7 @@ impl PartitionState {
         assert!(log_start_offset <= log_end_offset, "{log_start_offset} <= {log_end_offset}");
         self.log_start_offset = log_start_offset;
         self.log_end_offset = log_end_offset;
+        self.lease_renewed_at = None;
         self.high_watermark = self.high_watermark.clamp(log_start_offset, log_end_offset);
         self.assert_invariants();
     }
@@ -471,6 +476,7 @@ impl PartitionState {
         self.log_start_offset = offset;
         self.log_end_offset = offset;
         self.high_watermark = offset;
+        self.lease_renewed_at = None;
         self.assert_invariants();
     }
 
@@ -481,13 +487,6 @@ impl PartitionState {
         self.log_start_offset = log_start_offset;
         self.high_watermark = self.high_watermark.max(log_start_offset);
         self.assert_invariants();
-    }
-
-    /// Proposes to remove lagging followers from the ISR. The caller must then call [`Self::reevaluate`], because a
-    /// lagging follower outside the ISR no longer holds back the high watermark.
-    pub fn on_tick(&mut self, now: MonotonicMillis) -> Option<IsrProposal> {
-        let ReplicaRole::Leader(progress) = &mut self.role else { return None };
-        progress.propose_shrink(self.leader_epoch, self.partition_epoch, self.log_end_offset, now)
     }
 
     /// Re-evaluates the high watermark and then ISR expansion. In this order, a follower that was just removed must

@@ -11,7 +11,7 @@ mod transactions;
 use super::appending::{Acks, LogAppendResult};
 use super::context::{CurrentImage, QueuedIsrProposal, SharedExpiryClock};
 use super::fetching::{FetchAttempt, FetchLimits, LogReadResult, LookupOrigin, OffsetSpec};
-use super::isr::FollowerFetch;
+use super::isr::{CommittedIsr, FollowerFetch};
 use super::purgatory::DelayedFetch;
 use super::state::{FetchOrigin, FetchPosition, FollowerPosition, IsolationLevel};
 use super::*;
@@ -107,6 +107,12 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
 }
 
 impl Fixture {
+    /// Lets this follower serve consumers, as a response of its leader does.
+    fn renew_lease(&self) {
+        let sent = self.partition.follower_position(self.partition.status().leader_epoch).unwrap();
+        self.partition.on_leader_response(&sent, Some(sent.high_watermark), monotonic_now());
+    }
+
     async fn new(local: i32) -> Self {
         let sim_disk = simulated::SimDisk::new(local as u64);
         let disk = Disk::simulated(sim_disk.clone());
@@ -507,9 +513,8 @@ async fn produce_result_after_shrink() -> Result<(), AckError> {
     fixture.partition.tick();
     let proposal = fixture.proposals.try_recv().unwrap().proposal;
     let (leader_epoch, isr) = (proposal.leader_epoch, proposal.isr());
-    let response = IsrResponse::Committed { leader_epoch, partition_epoch: PartitionEpoch(1), isr };
-    fixture.partition.on_isr_response(&proposal, &response);
-    fixture.update(1, 0, 1, &[1]);
+    let committed = Some(CommittedIsr { leader_epoch, partition_epoch: PartitionEpoch(1), isr, min_isr: 1 });
+    fixture.partition.on_isr_response(&proposal, &IsrResponse { error: ErrorCode::None, committed });
     delayed.wait_until(soon()).await
 }
 

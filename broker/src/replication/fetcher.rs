@@ -10,6 +10,7 @@
 //! ```
 
 mod batching;
+mod leases;
 mod partitions;
 mod producers;
 mod request;
@@ -44,6 +45,9 @@ use std::time::Duration;
 
 /// The initial backoff after an error. It doubles with each further error, up to `replica.fetch.backoff.ms`.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
+
+/// The number of consecutive failed fetches, about four seconds' worth, after which a fetcher warns once.
+const FAILURES_BEFORE_WARNING: u32 = 9;
 
 /// How long an in-flight fetch may still take before it is cancelled to include a new partition.
 const POLL_GRACE: Duration = Duration::from_millis(5);
@@ -101,7 +105,7 @@ enum FetchOutcome {
 
 #[derive(Debug, thiserror::Error)]
 enum FetchFailure {
-    #[error("the metadata has no inter-broker endpoint for broker {0}")]
+    #[error("broker {0} does not advertise the listener that this broker has as inter.broker.listener.name")]
     NoAddress(BrokerId),
     #[error(transparent)]
     Call(#[from] ClientError),
@@ -155,6 +159,7 @@ impl Fetcher {
             }
             let wait = next.map_or(self.config.wait_max, |next| (next - time::now()).min(self.config.wait_max));
             let unseeded = self.unseeded_replicas(&positions);
+            let due = monotonic_now().plus(wait.as_millis() as u64);
             let polled = match unseeded.is_empty() {
                 true => self.poll(wait).await,
                 false => self.seed_producers(unseeded).await.map(|()| FetchOutcome::Postponed),
@@ -162,12 +167,17 @@ impl Fetcher {
             match polled {
                 Ok(FetchOutcome::Response(response)) => {
                     self.failures = 0;
+                    self.renew_leases(&positions, &response, due);
                     self.process_response(response).await;
                 }
                 Ok(FetchOutcome::Postponed) => self.failures = 0,
                 Ok(FetchOutcome::Cancelled) => reachable!("a long poll was cancelled for a new partition"),
                 Err(error) => {
                     tracing::debug!(leader = self.leader.0, %error, "replica fetch failed");
+                    if self.failures == FAILURES_BEFORE_WARNING {
+                        let (leader, listener) = (self.leader.0, &self.config.brokers.listener);
+                        tracing::warn!(leader, listener, %error, "follower cannot fetch from its leader");
+                    }
                     self.connection = None;
                     self.session.reset();
                     let backoff = backoff(self.failures, self.config.backoff_max);

@@ -7,11 +7,12 @@
 use crate::controller_link::ControllerLink;
 use crate::partition::STALL_POLL_INTERVAL;
 use crate::partition::context::{QueuedIsrProposal, ReplicaContext};
-use crate::partition::isr::{IsrProposal, IsrResponse};
+use crate::partition::isr::{CommittedIsr, IsrProposal, IsrResponse};
 use crate::replica_manager::ReplicaManager;
 use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
+use protocol::internal::committed_min_isr;
 use protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse,
     alter_partition_request::{BrokerState, PartitionData, TopicData},
@@ -38,6 +39,8 @@ pub struct AlterPartitionManager {
     proposals: mpsc::UnboundedReceiver<QueuedIsrProposal>,
     /// The newest proposal of each partition that is waiting to be sent.
     pending: SortedMap<TopicPartition, IsrProposal>,
+    /// The partition after which the next request starts.
+    last_sent: Option<TopicPartition>,
     /// The end of the retry backoff. No request is sent before it.
     not_before: Instant,
     /// The responses for partitions whose disk is stalled.
@@ -53,7 +56,16 @@ impl AlterPartitionManager {
     ) -> Self {
         let context = partitions.context().clone();
         let (pending, undelivered) = (SortedMap::new(), Vec::new());
-        Self { context, partitions, controller, proposals, pending, not_before: time::now(), undelivered }
+        Self {
+            context,
+            partitions,
+            controller,
+            proposals,
+            pending,
+            last_sent: None,
+            not_before: time::now(),
+            undelivered,
+        }
     }
 
     /// Sends proposals until shutdown is requested, and checks for lagging followers every half
@@ -99,7 +111,12 @@ impl AlterPartitionManager {
         while let Ok(proposed) = self.proposals.try_recv() {
             self.enqueue(proposed);
         }
-        let sent: SortedMap<_, _> = std::iter::from_fn(|| self.pending.pop_first()).take(PARTITIONS_MAX).collect();
+        // The partitions take turns, so that retries cannot keep a proposal out of every request.
+        let (earlier, later): (Vec<TopicPartition>, Vec<_>) =
+            self.pending.keys().copied().partition(|tp| Some(*tp) <= self.last_sent);
+        let due: Vec<_> = later.into_iter().chain(earlier).take(PARTITIONS_MAX).collect();
+        self.last_sent = due.last().copied();
+        let sent: SortedMap<_, _> = due.into_iter().filter_map(|tp| Some((tp, self.pending.remove(&tp)?))).collect();
         let broker_epoch = self.context.image.broker_epoch(self.context.local).unwrap_or(BrokerEpoch::UNKNOWN);
         let request = request(self.context.local, broker_epoch, &sent);
         let results = match self.controller.call(&request, time::now() + REQUEST_TIMEOUT).await {
@@ -166,7 +183,7 @@ struct ProposalResults {
 impl ProposalResults {
     /// Returns the result for a partition. A missing partition gets the top-level error, or `UNKNOWN_SERVER_ERROR`.
     fn get(&self, tp: &TopicPartition) -> IsrResponse {
-        let missing = IsrResponse::Rejected(self.top_level_error.unwrap_or(ErrorCode::UnknownServerError));
+        let missing = IsrResponse::failed(self.top_level_error.unwrap_or(ErrorCode::UnknownServerError));
         self.by_partition.get(tp).cloned().unwrap_or(missing)
     }
 }
@@ -180,17 +197,13 @@ fn results(response: &AlterPartitionResponse) -> ProposalResults {
                 topic_id: TopicId(topic.topic_id),
                 partition: PartitionIndex(partition.partition_index),
             };
-            let result = match ErrorCode::from_wire(partition.error_code) {
-                ErrorCode::None => IsrResponse::Committed {
-                    leader_epoch: LeaderEpoch(partition.leader_epoch),
-                    partition_epoch: PartitionEpoch(partition.partition_epoch),
-                    isr: partition.isr.iter().map(|member| BrokerId::from(*member)).collect(),
-                },
-                // A controller that does not bump the partition epoch sends none.
-                ErrorCode::IneligibleReplica if partition.partition_epoch > 0 => IsrResponse::Superseded,
-                error => IsrResponse::Rejected(error),
-            };
-            by_partition.insert(tp, result);
+            let committed = committed_min_isr(partition).map(|min_isr| CommittedIsr {
+                leader_epoch: LeaderEpoch(partition.leader_epoch),
+                partition_epoch: PartitionEpoch(partition.partition_epoch),
+                isr: partition.isr.iter().map(|member| BrokerId::from(*member)).collect(),
+                min_isr,
+            });
+            by_partition.insert(tp, IsrResponse { error: ErrorCode::from_wire(partition.error_code), committed });
         }
     }
     ProposalResults { top_level_error, by_partition }
@@ -199,7 +212,7 @@ fn results(response: &AlterPartitionResponse) -> ProposalResults {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::isr::ProposalId;
+    use protocol::internal::with_committed_min_isr;
     use protocol::messages::alter_partition_response as wire;
 
     fn partition(topic: u128, index: i32) -> TopicPartition {
@@ -208,7 +221,7 @@ mod tests {
 
     fn proposal(members: &[(i32, i64)]) -> IsrProposal {
         let members = members.iter().map(|(id, epoch)| (BrokerId(*id), BrokerEpoch(*epoch))).collect();
-        IsrProposal { id: ProposalId(1), leader_epoch: LeaderEpoch(4), partition_epoch: PartitionEpoch(9), members }
+        IsrProposal { leader_epoch: LeaderEpoch(4), partition_epoch: PartitionEpoch(9), members }
     }
 
     #[test]
@@ -237,24 +250,17 @@ mod tests {
             .with_leader_epoch(4)
             .with_partition_epoch(10)
             .with_isr(vec![BrokerId(1).into(), BrokerId(2).into()]);
-        let topic = wire::TopicData::default().with_topic_id(tp.topic_id.0).with_partitions(vec![committed]);
+        let topic = wire::TopicData::default()
+            .with_topic_id(tp.topic_id.0)
+            .with_partitions(vec![with_committed_min_isr(committed.clone(), 2), committed.with_partition_index(2)]);
         let response = AlterPartitionResponse::default().with_topics(vec![topic]);
         let isr = [BrokerId(1), BrokerId(2)].into();
         let (leader_epoch, partition_epoch) = (LeaderEpoch(4), PartitionEpoch(10));
-        assert_eq!(results(&response).get(&tp), IsrResponse::Committed { leader_epoch, partition_epoch, isr });
-        assert_eq!(results(&response).get(&partition(1, 1)), IsrResponse::Rejected(ErrorCode::UnknownServerError));
+        let committed = Some(CommittedIsr { leader_epoch, partition_epoch, isr, min_isr: 2 });
+        assert_eq!(results(&response).get(&tp), IsrResponse { error: ErrorCode::None, committed });
+        assert_eq!(results(&response).get(&partition(1, 2)).committed, None, "the controller has an earlier build");
+        assert_eq!(results(&response).get(&partition(1, 1)), IsrResponse::failed(ErrorCode::UnknownServerError));
         let stale = response.with_error_code(ErrorCode::StaleBrokerEpoch.code());
-        assert_eq!(results(&stale).get(&tp), IsrResponse::Rejected(ErrorCode::StaleBrokerEpoch));
-    }
-
-    #[test]
-    fn rejection_as_ineligible_supersedes_proposal_only_when_it_has_partition_epoch() {
-        let (tp, error) = (partition(1, 0), ErrorCode::IneligibleReplica);
-        let result = |epoch| {
-            let rejected = wire::PartitionData::default().with_error_code(error.code()).with_partition_epoch(epoch);
-            let topic = wire::TopicData::default().with_topic_id(tp.topic_id.0).with_partitions(vec![rejected]);
-            results(&AlterPartitionResponse::default().with_topics(vec![topic])).get(&tp)
-        };
-        assert_eq!([0, 1].map(result), [IsrResponse::Rejected(error), IsrResponse::Superseded]);
+        assert_eq!(results(&stale).get(&tp), IsrResponse::failed(ErrorCode::StaleBrokerEpoch));
     }
 }

@@ -78,3 +78,19 @@ fn consumer_is_redirected_in_session_and_wakes_on_high_watermark_of_follower() {
         assert!(time::now() - committed < Duration::from_millis(200), "replica.fetch.wait.max.ms does not delay it");
     });
 }
+
+#[test]
+fn follower_keeps_lease_while_fetches_skip_idle_partition() {
+    run(3, || async {
+        let cluster = Cluster::start_with(3, &[SELECTOR, ("replica.lag.time.max.ms", "3000")]);
+        let connection = cluster.connect_when_ready().await;
+        let id = create_topic(&connection, "orders", 1, 3, &[]).await;
+        let connection = connect_to_leader(&connection, "orders").await;
+        let follower = leader(&connection, "orders", 0).await % 3 + 1;
+        produce(&connection, "orders", 0, batch(&["first"]), -1).await;
+        time::sleep(Duration::from_secs(10)).await;
+        let request = from_rack(fetch_request("orders", id, 0, 1, WAIT_MS), follower);
+        assert_eq!(preferred(&connection.call_at(13, &request).await.unwrap()), follower);
+        assert_eq!(values(&Cluster::connect(follower).await.call_at(13, &request).await.unwrap()), ["first"]);
+    });
+}

@@ -172,7 +172,7 @@ pub enum ReplicaEvent {
         /// Whether this replica is the leader.
         leading: bool,
     },
-    /// A follower read records for a consumer (KIP-392).
+    /// A follower served a consumer's fetch, possibly with no records (KIP-392).
     FollowerServed {
         /// The fetched partition.
         partition: TopicPartition,

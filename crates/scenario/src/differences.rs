@@ -135,7 +135,7 @@ const ALL: &[Difference] = &[
     // `ReplicaManager.findPreferredReadReplica`.
     Difference {
         subject: "a consumer of a follower that is out of sync or out of reach",
-        gregor: "returns it to the leader at once",
+        gregor: "returns it to the leader within replica.lag.time.max.ms",
         kafka: "can leave it there for metadata.max.age.ms",
         treatment: NotModelled(&[&["replica.selector.class"]]),
     },

@@ -143,7 +143,7 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::Compacted { partition, end, .. } => detail(partition, format!("is clean below offset {end}")),
         ReplicaEvent::ErrorInjected => text(None, false, "injects an error".into()),
         ReplicaEvent::FollowerServed { partition, from, to, .. } => {
-            detail(partition, format!("serves offsets {from} to {} as a follower", to.plus(-1)))
+            detail(partition, format!("serves offsets {from}..{to} as a follower"))
         }
         ReplicaEvent::ReadCommitted { partition, offsets, last_stable_offset, .. } => {
             detail(partition, format!("serves offset {} below last stable offset {last_stable_offset}", offsets.start))

@@ -4,7 +4,7 @@ mod read_replica;
 mod roles;
 
 use super::*;
-use crate::partition::isr::{IsrErrorAction, IsrResponse, error_action};
+use crate::partition::isr::{CommittedIsr, IsrResponse};
 use collections::SortedMap;
 use proptest::prelude::*;
 use protocol::error_code::ErrorCode;
@@ -142,8 +142,9 @@ impl Fixture {
 
     fn responded(mut self, response: IsrResponse) -> Self {
         let proposal = self.proposal.clone().expect("an ISR change was proposed");
-        let responded = self.state.on_isr_response(proposal.id, proposal.leader_epoch, &response, self.now);
-        writeln!(self.trace, "-> {}", format!("{responded:?}").split('(').next().unwrap()).unwrap();
+        if self.state.on_isr_response(&proposal, &response, self.now) {
+            writeln!(self.trace, "-> Retry").unwrap();
+        }
         let effects = self.state.reevaluate(self.now, &self.cluster);
         self.effects(effects);
         self
@@ -151,12 +152,17 @@ impl Fixture {
 
     fn committed(self, partition_epoch: i32) -> Self {
         let proposal = self.proposal.clone().expect("an ISR change was proposed");
-        let (leader_epoch, partition_epoch) = (proposal.leader_epoch, PartitionEpoch(partition_epoch));
-        self.responded(IsrResponse::Committed { leader_epoch, partition_epoch, isr: proposal.isr() })
+        self.responded(response(ErrorCode::None, (proposal.leader_epoch.0, partition_epoch), proposal.isr(), 1))
+    }
+
+    /// The controller rejects a member, and bumps the partition epoch.
+    fn ineligible(self) -> Self {
+        let (epochs, isr) = ((self.state.leader_epoch().0, self.state.partition_epoch().0 + 1), self.state.isr());
+        self.responded(response(ErrorCode::IneligibleReplica, epochs, isr, 1))
     }
 
     fn rejected(self, error: ErrorCode) -> Self {
-        self.responded(IsrResponse::Rejected(error))
+        self.responded(IsrResponse::failed(error))
     }
 
     fn effects(&mut self, effects: ReplicaEffects) {
@@ -189,6 +195,18 @@ impl Fixture {
         }
         text + "\n" + &self.trace
     }
+}
+
+/// Returns a response with the state of this leader epoch and partition epoch.
+fn response(
+    error: ErrorCode,
+    epochs: (i32, i32),
+    isr: impl IntoIterator<Item = BrokerId>,
+    min_isr: usize,
+) -> IsrResponse {
+    let (leader_epoch, partition_epoch, isr) =
+        (LeaderEpoch(epochs.0), PartitionEpoch(epochs.1), isr.into_iter().collect());
+    IsrResponse { error, committed: Some(CommittedIsr { leader_epoch, partition_epoch, isr, min_isr }) }
 }
 
 fn fetch_of(follower: i32, offset: i64, broker_epoch: BrokerEpoch) -> FollowerFetch {
@@ -261,35 +279,21 @@ fn leader_shrinks_isr_when_follower_lags() {
     isr 1,2  maximal 1,2
     -> high_watermark 4
     -> propose 1,2
-    -> AwaitsMetadata
     -> high_watermark 10
     ");
 }
 
 #[test]
-fn isr_shrink_takes_effect_only_when_metadata_arrives() {
-    let fixture = || leader_of(&[1, 2]).min_isr(1).appended(5).at(31).tick().committed(1);
-    check!(fixture(), @"
-    leads  leader_epoch 0  partition_epoch 0  high_watermark 0  log_end_offset 5
-    isr 1,2  maximal 1,2
-    -> propose 1
-    -> AwaitsMetadata
-    ");
-    // The controller keeps broker 2 in the ELR, because `min.insync.replicas` was raised to 2 before the shrink.
-    let fixture = fixture().min_isr(2).metadata(1, 0, 1, &[1]);
-    assert_eq!(fixture.state.high_watermark(), Offset(0));
-}
-
-#[test]
-fn expansion_of_isr_below_minimum_takes_effect_only_when_metadata_arrives() {
-    let expanded = || {
-        let under_min_isr = replica(&[1, 2, 3], 0, 0).min_isr(2).metadata(1, 0, 0, &[1]).durable(0);
-        under_min_isr.appended(5).fetched(2, 5).committed(1)
-    };
-    assert_eq!(expanded().state.high_watermark(), Offset(0));
-    assert_eq!(expanded().metadata(1, 0, 1, &[1, 2]).state.high_watermark(), Offset(5));
-    // The controller keeps broker 3 in the ELR, because `min.insync.replicas` was raised to 3 before the expansion.
-    assert_eq!(expanded().min_isr(3).metadata(1, 0, 1, &[1, 2]).state.high_watermark(), Offset(0));
+fn isr_response_brings_increase_of_min_isr_that_it_has_overtaken() {
+    let shrinking = leader_of(&[1, 2]).appended(5).at(31).tick();
+    let expanding = replica(&[1, 2, 3], 0, 0).min_isr(2).metadata(1, 0, 0, &[1]).durable(0).appended(5).fetched(2, 5);
+    for (fixture, isr) in [(shrinking, &[1][..]), (expanding, &[1, 2])] {
+        let with_min_isr = |min_isr| fixture.clone().responded(response(ErrorCode::None, (0, 1), ids(isr), min_isr));
+        assert_eq!(with_min_isr(isr.len()).state.high_watermark(), Offset(5));
+        let raised = with_min_isr(isr.len() + 1).metadata(1, 0, 0, &[1]).tick();
+        assert_eq!(raised.state.high_watermark(), Offset(0), "the controller has an ELR");
+        assert_eq!(raised.metadata(1, 0, 2, isr).state.high_watermark(), Offset(5), "it was lowered again");
+    }
 }
 
 #[test]
@@ -368,33 +372,9 @@ fn maximal_isr_includes_joining_and_leaving_replicas_while_in_flight() {
 }
 
 #[test]
-fn isr_expansion_rolls_back_and_retries_after_ineligible_replica() {
-    let fixture = replica(&[1, 2], 0, 0).metadata(1, 0, 0, &[1]).durable(0).appended(5).fetched(2, 5);
-    let fixture = fixture.rejected(ErrorCode::IneligibleReplica).fetched(2, 5);
-    check!(fixture.clone(), @"
-    leads  leader_epoch 0  partition_epoch 0  high_watermark 5  log_end_offset 5
-    isr 1  maximal 1
-    -> Elected { leader_epoch: LeaderEpoch(0), start: Offset(0) }
-    -> high_watermark 5
-    -> propose 1,2
-    -> RolledBack
-    ");
-    check!(fixture.at(1).fetched(2, 5), @"
-    leads  leader_epoch 0  partition_epoch 0  high_watermark 5  log_end_offset 5
-    isr 1  maximal 1,2
-    -> Elected { leader_epoch: LeaderEpoch(0), start: Offset(0) }
-    -> high_watermark 5
-    -> propose 1,2
-    -> RolledBack
-    -> propose 1,2
-    ");
-}
-
-#[test]
 fn proposal_stays_in_flight_after_ambiguous_error() {
     let ambiguous = [ErrorCode::FencedLeaderEpoch, ErrorCode::InvalidUpdateVersion, ErrorCode::UnknownTopicId];
-    for error in ambiguous.into_iter().chain([ErrorCode::NewLeaderElected, ErrorCode::InvalidRequest]) {
-        assert_eq!(error_action(error), IsrErrorAction::AwaitMetadata);
+    for error in ambiguous.into_iter().chain([ErrorCode::NewLeaderElected, ErrorCode::IneligibleReplica]) {
         let fixture = leader_of(&[1, 2]).appended(5).at(31).tick().rejected(error);
         assert!(fixture.state.follower_progress().unwrap().is_in_flight(), "{error}");
         let fixture = fixture.metadata(1, 0, 1, &[1]);
@@ -420,19 +400,17 @@ fn next_proposal_survives_when_metadata_arrives_after_response() {
     isr 1,2,3  maximal 1,2,3
     -> high_watermark 5
     -> propose 1,2,3
-    -> Committed
     -> propose 1,2
     ");
 }
 
 #[test]
-fn isr_response_is_ignored_when_proposal_is_no_longer_in_flight() {
-    let fixture = leader_of(&[1, 2]).appended(5).at(31).tick().metadata(1, 0, 1, &[1, 2]).committed(1);
+fn isr_response_is_ignored_when_metadata_is_newer() {
+    let fixture = leader_of(&[1, 2]).appended(5).at(31).tick().metadata(1, 0, 2, &[1, 2]).committed(1);
     check!(fixture, @"
-    leads  leader_epoch 0  partition_epoch 1  high_watermark 0  log_end_offset 5
+    leads  leader_epoch 0  partition_epoch 2  high_watermark 0  log_end_offset 5
     isr 1,2  maximal 1,2
     -> propose 1
-    -> Stale
     ");
 }
 
@@ -595,6 +573,8 @@ enum Step {
     Respond(bool),
     /// The leader receives the controller's latest metadata.
     Metadata,
+    /// The controller processes a copy of any earlier request.
+    LateCopy(usize),
     Fence(usize),
     Register(usize),
 }
@@ -608,6 +588,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => prop::bool::weighted(0.8).prop_map(Step::Decide),
         3 => prop::bool::weighted(0.7).prop_map(Step::Respond),
         2 => Just(Step::Metadata),
+        2 => (0usize..8).prop_map(Step::LateCopy),
         1 => (0usize..2).prop_map(Step::Fence),
         1 => (0usize..2).prop_map(Step::Register),
     ]
@@ -621,6 +602,7 @@ struct Model {
     /// Proposals in flight to the controller, and responses in flight to the leader.
     sent: Vec<IsrProposal>,
     responses: Vec<(IsrProposal, IsrResponse)>,
+    copies: Vec<IsrProposal>,
     log_ends: [i64; 2],
     registrations: SortedMap<BrokerId, (BrokerEpoch, bool)>,
     highest: Offset,
@@ -639,6 +621,7 @@ impl Model {
             partition_epoch: PartitionEpoch(0),
             sent: vec![],
             responses: vec![],
+            copies: vec![],
             log_ends: [0; 2],
             registrations,
             highest: Offset(0),
@@ -661,7 +644,12 @@ impl Model {
             }
             Step::Tick => *fixture = fixture.clone().tick(),
             Step::Wait(seconds) => fixture.now = fixture.now.plus(seconds * 1000),
-            Step::Decide(_) | Step::Respond(_) | Step::Metadata | Step::Fence(_) | Step::Register(_) => {
+            Step::Decide(_)
+            | Step::LateCopy(_)
+            | Step::Respond(_)
+            | Step::Metadata
+            | Step::Fence(_)
+            | Step::Register(_) => {
                 self.apply_controller_step(step);
             }
         }
@@ -672,22 +660,23 @@ impl Model {
         match step {
             Step::Decide(arrives) if !self.sent.is_empty() => {
                 let proposal = self.sent.remove(0);
+                self.copies.push(proposal.clone());
                 let response =
-                    if *arrives { self.decide(&proposal) } else { IsrResponse::Rejected(ErrorCode::NetworkException) };
+                    if *arrives { self.decide(&proposal) } else { IsrResponse::failed(ErrorCode::NetworkException) };
                 self.responses.push((proposal, response));
             }
             Step::Respond(arrives) if !self.responses.is_empty() => {
                 let (proposal, response) = self.responses.remove(0);
-                let response = if *arrives { response } else { IsrResponse::Rejected(ErrorCode::RequestTimedOut) };
+                let response = if *arrives { response } else { IsrResponse::failed(ErrorCode::RequestTimedOut) };
                 let now = self.fixture.now;
-                match self.fixture.state.on_isr_response(proposal.id, proposal.leader_epoch, &response, now) {
-                    AlterPartitionResult::Retry(again) => self.sent.push(again),
-                    AlterPartitionResult::Stale | AlterPartitionResult::AwaitsMetadata => {}
-                    AlterPartitionResult::Committed | AlterPartitionResult::RolledBack => {
-                        let effects = self.fixture.state.reevaluate(now, &self.fixture.cluster);
-                        self.fixture.effects(effects);
-                    }
+                if self.fixture.state.on_isr_response(&proposal, &response, now) {
+                    self.sent.push(proposal);
                 }
+                let effects = self.fixture.state.reevaluate(now, &self.fixture.cluster);
+                self.fixture.effects(effects);
+            }
+            Step::LateCopy(nth) if !self.copies.is_empty() => {
+                self.decide(&self.copies[nth % self.copies.len()].clone());
             }
             Step::Metadata => {
                 self.fixture.cluster.0 = self.registrations.clone();
@@ -713,23 +702,21 @@ impl Model {
 
     /// Processes a proposal as the controller does (`ReplicationControlManager.validateAlterPartitionData`).
     fn decide(&mut self, proposal: &IsrProposal) -> IsrResponse {
-        if proposal.partition_epoch < self.partition_epoch {
-            return IsrResponse::Rejected(ErrorCode::InvalidUpdateVersion);
-        }
         let eligible = |(id, broker_epoch): &(BrokerId, BrokerEpoch)| {
             let (registered, active) = self.registrations[id];
             active && (*broker_epoch == BrokerEpoch::UNKNOWN || *broker_epoch == registered)
         };
-        if !proposal.members.iter().all(eligible) {
-            return IsrResponse::Rejected(ErrorCode::IneligibleReplica);
-        }
-        self.isr = proposal.isr();
-        self.partition_epoch = self.partition_epoch.next();
-        IsrResponse::Committed {
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: self.partition_epoch,
-            isr: self.isr.clone(),
-        }
+        let error = if proposal.partition_epoch < self.partition_epoch {
+            ErrorCode::InvalidUpdateVersion
+        } else if !proposal.members.iter().all(eligible) {
+            self.partition_epoch = self.partition_epoch.next();
+            ErrorCode::IneligibleReplica
+        } else {
+            self.partition_epoch.0 += i32::from(self.isr != proposal.isr());
+            self.isr = proposal.isr();
+            ErrorCode::None
+        };
+        response(error, (0, self.partition_epoch.0), self.isr.clone(), 1)
     }
 
     fn check(&mut self) -> Result<(), TestCaseError> {

@@ -335,27 +335,37 @@ impl TestCluster {
 
     /// Processes a proposal as the controller does (`ReplicationControlManager.validateAlterPartitionData`).
     fn decide(&mut self, leader: BrokerId, proposal: &IsrProposal) -> IsrResponse {
+        let (error, state) = (self.change_isr(leader, proposal), self.state());
+        let committed = (state.leader == Some(leader)).then(|| CommittedIsr {
+            leader_epoch: state.leader_epoch,
+            partition_epoch: state.partition_epoch,
+            isr: state.isr.iter().copied().collect(),
+            min_isr: 1,
+        });
+        IsrResponse { error, committed }
+    }
+
+    fn change_isr(&mut self, leader: BrokerId, proposal: &IsrProposal) -> ErrorCode {
         let state = self.state();
-        let reject = |code| IsrResponse::Rejected(code);
         if proposal.leader_epoch < state.leader_epoch {
-            return reject(ErrorCode::FencedLeaderEpoch);
+            return ErrorCode::FencedLeaderEpoch;
         }
         if state.leader != Some(leader) {
-            return reject(ErrorCode::InvalidRequest);
+            return ErrorCode::InvalidRequest;
         }
         if proposal.partition_epoch < state.partition_epoch {
-            return reject(ErrorCode::InvalidUpdateVersion);
+            return ErrorCode::InvalidUpdateVersion;
         }
         let current = |(member, epoch): &(BrokerId, BrokerEpoch)| {
             let broker = self.image.broker(*member).filter(|broker| broker.is_active());
             broker.is_some_and(|broker| *epoch == BrokerEpoch::UNKNOWN || *epoch == broker.epoch)
         };
         if !proposal.members.iter().all(current) {
-            return reject(ErrorCode::IneligibleReplica);
+            self.change(state.isr, None);
+            return ErrorCode::IneligibleReplica;
         }
         self.change(proposal.isr().into_iter().collect(), None);
-        let (leader_epoch, partition_epoch) = (state.leader_epoch, self.state().partition_epoch);
-        IsrResponse::Committed { leader_epoch, partition_epoch, isr: proposal.isr() }
+        ErrorCode::None
     }
 
     fn gather_proposals(&mut self) {
@@ -391,7 +401,7 @@ impl TestCluster {
             80..86 if !self.proposed.is_empty() => {
                 let (id, incarnation, proposal) = self.proposed.remove(0);
                 let response = match rand::range(0..5) {
-                    0 => IsrResponse::Rejected(ErrorCode::NetworkException),
+                    0 => IsrResponse::failed(ErrorCode::NetworkException),
                     _ => self.decide(id, &proposal),
                 };
                 self.responses.push((id, incarnation, proposal, response));
@@ -399,7 +409,7 @@ impl TestCluster {
             86..91 if !self.responses.is_empty() => {
                 let (id, incarnation, proposal, mut response) = self.responses.remove(0);
                 if rand::range(0..5) == 0 {
-                    response = IsrResponse::Rejected(ErrorCode::RequestTimedOut);
+                    response = IsrResponse::failed(ErrorCode::RequestTimedOut);
                 }
                 self.reply((id, incarnation, proposal, response));
             }

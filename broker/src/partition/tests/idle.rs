@@ -8,6 +8,7 @@ use crate::partition::replicating::LeaderData;
 pub(crate) async fn following() -> (Arc<Partition>, Arc<ReplicaContext>) {
     let fixture = Fixture::new(2).await;
     fixture.update(1, 0, 0, &[1, 2]);
+    fixture.renew_lease();
     (fixture.partition, fixture.context)
 }
 
@@ -111,6 +112,8 @@ fn watch_of_follower_ends_when_position_changes() {
         fixture.update(1, 0, 0, &[1, 2]);
         let position = fixture.partition.follower_position(LeaderEpoch(0)).unwrap();
         let watch = |position| fixture.partition.watch(IdleCondition::Follower(position), &changes);
+        assert!(watch(position).is_none(), "a replica without a lease needs the next response");
+        fixture.renew_lease();
         assert!(watch(FollowerPosition { fetch_offset: Offset(1), ..position }).is_none());
         let _watch = watch(position).unwrap();
         let nothing = LeaderData { records: &[], high_watermark: Offset(0), log_start_offset: Offset(0) };

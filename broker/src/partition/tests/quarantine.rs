@@ -57,15 +57,17 @@ fn follower_serves_no_consumer_between_divergence_and_truncation() {
         let served = || {
             fetch().map(|it| it.records.map(|records| records.next_offset.0).ok_or(it.preferred_read_replica)).unwrap()
         };
-        let before = fetch().unwrap();
+        fixture.renew_lease();
+        let mut before = fetch().unwrap();
         assert_eq!(served(), Ok(2));
         truncate(&fixture, 1);
         assert_eq!(served(), Err(Some(BrokerId(3))), "the consumer is sent to the leader");
         wait_for_copy().await;
         assert_eq!(served(), Err(Some(BrokerId(3))), "the consumer is sent to the leader");
         truncate(&fixture, 1);
+        fixture.renew_lease();
         assert_eq!(served(), Ok(1));
-        assert!(fixture.partition.is_stale(&before));
+        assert!(!fixture.partition.pin(&mut before));
     });
 }
 

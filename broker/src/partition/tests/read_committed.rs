@@ -28,6 +28,7 @@ async fn follower() -> Fixture {
         patch(&mut batch, Offset(offset), LeaderEpoch(0));
         replicate(&fixture, &batch, 1);
     }
+    fixture.renew_lease();
     fixture
 }
 
@@ -51,13 +52,14 @@ fn delayed_fetch_returns_aborted_transaction_once_marker_is_replicated() {
 }
 
 #[test]
-fn delayed_fetch_ends_when_follower_leaves_isr() {
+fn delayed_fetch_ends_when_follower_loses_lease() {
     run(|| async {
         let (fixture, (position, _), wait) = (follower().await, consumer_at(0), DelayedFetch::new());
         fixture.partition.delay_fetch(&wait, &position, &READER, Offset(0));
-        fixture.update(1, 0, 1, &[1, 2, 3]);
+        fixture.renew_lease();
         assert!(!wait.is_notified());
-        fixture.update(1, 0, 2, &[1, 3]);
+        let sent = fixture.partition.follower_position(LeaderEpoch(0)).unwrap();
+        fixture.partition.on_leader_response(&sent, Some(Offset(9)), monotonic_now());
         assert!(wait.is_notified());
         let fetched = fixture.partition.fetch(&position, &READER, ALL, FetchAttempt::Delayed);
         assert_eq!(fetched.unwrap().preferred_read_replica, Some(BrokerId(1)));

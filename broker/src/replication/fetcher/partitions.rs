@@ -11,7 +11,7 @@ use crate::partition::{Partition, STALL_POLL_INTERVAL};
 use crate::replication::session::FetchSessionHandler;
 use crate::throttle::Throttle;
 use collections::{SortedMap, SortedSet};
-use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
+use protocol::ids::{LeaderEpoch, MonotonicMillis, Offset, TopicPartition};
 use runtime::reachable;
 use runtime::sync::{Lock, LockRank, Notify};
 use runtime::time::{self, Instant};
@@ -183,6 +183,11 @@ impl FetcherPartitions {
         let partitions = self.partitions.lock();
         let state = partitions.states.get(tp).filter(|state| state.leader_epoch == leader_epoch)?;
         Some(state.partition.clone())
+    }
+
+    /// Records a response, which renews the leases of the idle partitions as of `at`.
+    pub(super) fn on_response(&self, at: MonotonicMillis) {
+        self.changes.on_request(at);
     }
 
     /// Records a response without an error, after which the log has `caught_up` with the leader's high watermark or not.

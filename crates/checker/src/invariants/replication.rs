@@ -11,6 +11,7 @@ mod fenced_broker_is_not_leader;
 mod follower_high_watermark_is_committed;
 mod follower_log_is_leader_prefix;
 mod followers_serve_committed_records;
+mod followers_serve_under_lease;
 mod high_watermark_is_covered;
 mod isr_covers_high_watermark;
 mod isr_expansion_needs_recent_fetch;
@@ -53,6 +54,7 @@ pub(super) const ALL: &[Invariant] = &[
     crashed_replica_is_ineligible::INVARIANT,
     follower_high_watermark_is_committed::INVARIANT,
     followers_serve_committed_records::INVARIANT,
+    followers_serve_under_lease::INVARIANT,
     served_metadata_is_committed::INVARIANT,
     reassignment_ends_in_sync::INVARIANT,
     truncation_converges::INVARIANT,

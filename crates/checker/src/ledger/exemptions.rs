@@ -44,8 +44,6 @@ pub enum Exemption {
     RefetchedRecords,
     /// A flipped bit may have moved the start of a leader epoch within a gap that compaction left on the leader.
     FlippedEpochStart,
-    /// A former leader may have overwritten a batch while it was sending it.
-    TruncatedWhileSent,
     /// A send without a result may have replaced the value that compaction removed.
     IndeterminateSend,
     /// The group has read an earlier topic of the same name.

@@ -40,7 +40,7 @@ fn leader_proposes_nothing_while_proposal_is_in_flight() {
 
 #[test]
 fn isr_expansion_resumes_when_backoff_ends() {
-    let Fixture { mut state, now, cluster, .. } = alone_in_isr().fetched(2, 0).rejected(ErrorCode::IneligibleReplica);
+    let Fixture { mut state, now, cluster, .. } = alone_in_isr().fetched(2, 0).ineligible().metadata(1, 1, 6, &[1]);
     assert!(state.propose_expansion(now.plus(99), &cluster).is_none());
     assert!(state.propose_expansion(now.plus(100), &cluster).is_some());
 }
@@ -48,21 +48,34 @@ fn isr_expansion_resumes_when_backoff_ends() {
 #[test]
 fn isr_expansion_backs_off_when_metadata_overtakes_rejection() {
     let rejected = alone_in_isr().fetched(2, 0);
-    let IsrProposal { id, leader_epoch, .. } = rejected.proposal.clone().unwrap();
+    let proposal = rejected.proposal.clone().unwrap();
     let mut fixture = rejected.metadata(1, 1, 6, &[1]);
-    let response = IsrResponse::Rejected(ErrorCode::IneligibleReplica);
-    fixture.state.on_isr_response(id, leader_epoch, &response, fixture.now);
+    let response = IsrResponse::failed(ErrorCode::IneligibleReplica);
+    fixture.state.on_isr_response(&proposal, &response, fixture.now);
     assert!(!progress(&fixture.metadata(1, 1, 7, &[1])).is_in_flight());
 }
 
 #[test]
-fn isr_expansion_waits_for_partition_epoch_that_superseded_last_one() {
-    let rejected = alone_in_isr().fetched(2, 0).responded(IsrResponse::Superseded);
-    let waiting = rejected.at(1).fetched(2, 0);
+fn rejected_follower_is_neither_proposed_nor_awaited_until_metadata_has_rejection() {
+    let waiting = alone_in_isr().fetched(2, 0).ineligible().at(3_600).fetched(2, 0).metadata(1, 1, 5, &[1]);
     assert!(!progress(&waiting).is_in_flight());
     assert_eq!(waiting.clone().appended(5).state.high_watermark(), Offset(5));
-    assert!(progress(&waiting.clone().at(31).fetched(2, 0)).is_in_flight(), "the wait is limited");
+    assert_eq!(proposed(&waiting.clone().fetched(3, 0)), "1,3");
     assert!(progress(&waiting.metadata(1, 1, 6, &[1])).is_in_flight());
+}
+
+#[test]
+fn leader_proposes_its_isr_again_until_metadata_has_it() {
+    let repeated = alone_in_isr().fetched(2, 0).committed(6).tick();
+    assert!(progress(&repeated).is_in_flight());
+    let confirmed = repeated.committed(6);
+    assert!(!progress(&confirmed).is_in_flight());
+    assert!(!progress(&confirmed.metadata(1, 1, 6, &[1, 2]).tick()).is_in_flight());
+}
+
+#[test]
+fn leader_steps_down_when_restored_quorum_elects_in_lower_partition_epoch() {
+    assert!(!alone_in_isr().fetched(2, 0).committed(9).metadata(2, 2, 6, &[2]).state.is_leader());
 }
 
 #[test]
@@ -76,13 +89,13 @@ fn follower_with_offline_replica_is_neither_proposed_nor_awaited() {
 #[test]
 fn isr_response_is_stale_when_another_proposal_is_in_flight() {
     let first = alone_in_isr().fetched(2, 0);
-    let IsrProposal { id, leader_epoch, .. } = first.proposal.clone().unwrap();
+    let proposal = first.proposal.clone().unwrap();
     let same_leader_epoch = first.clone().metadata(1, 1, 6, &[1]);
     let next_leader_epoch = first.metadata(1, 2, 6, &[1]).durable(2).fetched(2, 0);
     for mut fixture in [same_leader_epoch, next_leader_epoch] {
-        let response = IsrResponse::Rejected(ErrorCode::IneligibleReplica);
-        let result = fixture.state.on_isr_response(id, leader_epoch, &response, fixture.now);
-        assert_eq!(result, AlterPartitionResult::Stale);
+        let response = IsrResponse::failed(ErrorCode::IneligibleReplica);
+        let result = fixture.state.on_isr_response(&proposal, &response, fixture.now);
+        assert!(!result);
         assert!(progress(&fixture).is_in_flight());
     }
 }
@@ -92,15 +105,12 @@ fn leader_applies_committed_isr_only_when_epochs_are_current_and_it_is_a_member(
     // Returns the resulting ISR and partition epoch, and whether the proposal is still in flight.
     let respond = |leader_epoch, partition_epoch, isr: &[i32]| {
         let mut fixture = alone_in_isr().fetched(2, 0).broker(2, 200, false);
-        fixture = fixture.responded(IsrResponse::Committed {
-            leader_epoch: LeaderEpoch(leader_epoch),
-            partition_epoch: PartitionEpoch(partition_epoch),
-            isr: ids(isr).into_iter().collect(),
-        });
+        fixture = fixture.responded(response(ErrorCode::None, (leader_epoch, partition_epoch), ids(isr), 1));
         (list(fixture.state.isr()), fixture.state.partition_epoch().0, progress(&fixture).is_in_flight())
     };
     assert_eq!(respond(1, 6, &[1, 2]), ("1,2".into(), 6, false));
-    assert_eq!(respond(1, 5, &[1]), ("1".into(), 5, false), "the controller changed nothing");
+    assert_eq!(respond(1, 5, &[1]), ("1".into(), 5, true), "a late copy can still succeed");
+    assert_eq!(respond(1, 6, &[1, 4]), ("1".into(), 5, true), "a member is no replica");
     assert_eq!(respond(2, 6, &[1, 2]), ("1".into(), 5, true), "another leader epoch");
     assert_eq!(respond(1, 4, &[1, 2]), ("1".into(), 5, true), "an older partition epoch");
     assert_eq!(respond(1, 6, &[2, 3]), ("1".into(), 5, true), "the leader is not a member");

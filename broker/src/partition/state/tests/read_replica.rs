@@ -8,16 +8,20 @@ fn position(leader_epoch: i32, offset: i64) -> FetchPosition {
 }
 
 fn preferred(fixture: &Fixture, offset: i64, candidates: &[i32]) -> Option<i32> {
-    fixture.state.preferred_read_replica(&position(0, offset), &ids(candidates)).map(|follower| follower.0)
+    fixture.state.preferred_read_replica(&position(0, offset), &ids(candidates), fixture.now).map(|follower| follower.0)
 }
 
 #[test]
 fn leader_prefers_only_in_sync_candidate_that_has_offset() {
-    let mut fixture = leader_of(&[1, 2, 3]).appended(10).fetched(2, 6);
+    let mut fixture = leader_of(&[1, 2, 3]).appended(10).fetched(2, 0).at(1).fetched(2, 6);
     assert_eq!(preferred(&fixture, 6, &[2, 3]), Some(2));
     assert_eq!(preferred(&fixture, 7, &[2]), None, "above the follower's log end offset");
     assert_eq!(preferred(&fixture, 0, &[3, 4]), None, "one has not fetched, and the other has no replica");
-    assert_eq!(fixture.state.preferred_read_replica(&position(1, 0), &ids(&[2])), None, "another leader epoch");
+    assert_eq!(
+        fixture.state.preferred_read_replica(&position(1, 0), &ids(&[2]), fixture.now),
+        None,
+        "another leader epoch"
+    );
     let fetch = FollowerFetch { log_start_offset: Offset(4), ..fetch_of(2, 6, BrokerEpoch(200)) };
     drop(fixture.state.on_follower_fetch(&fetch, fixture.now, &fixture.cluster));
     assert_eq!([3, 4].map(|offset| preferred(&fixture, offset, &[2])), [None, Some(2)]);
@@ -26,7 +30,7 @@ fn leader_prefers_only_in_sync_candidate_that_has_offset() {
 
 #[test]
 fn leader_prefers_longest_log_then_latest_catch_up_then_highest_id() {
-    let fixture = leader_of(&[1, 2, 3]).appended(10).fetched(2, 8).at(1).fetched(3, 7);
+    let fixture = leader_of(&[1, 2, 3]).appended(10).fetched(2, 0).fetched(3, 0).at(1).fetched(2, 8).fetched(3, 7);
     assert_eq!(preferred(&fixture, 0, &[2, 3]), Some(2));
     let fixture = fixture.fetched(2, 10).fetched(3, 10);
     assert_eq!(preferred(&fixture, 0, &[3, 2]), Some(3));
@@ -34,17 +38,42 @@ fn leader_prefers_longest_log_then_latest_catch_up_then_highest_id() {
 }
 
 #[test]
-fn follower_serves_consumers_only_while_in_isr() {
-    let reader = FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, leader_only: false };
-    let check = |fixture: &Fixture, leader_epoch| fixture.state.check_position(&position(leader_epoch, 0), &reader);
-    let fixture = replica(&[1, 2, 3], 10, 8).metadata(2, 0, 0, &[1, 2]);
-    assert_eq!(check(&fixture, 0), Ok(()));
-    assert_eq!(check(&fixture, 1).map_err(FetchRejection::error_code), Err(ErrorCode::UnknownLeaderEpoch));
-    let after_unclean_election = fixture.metadata(3, 1, 1, &[3]);
-    assert_eq!(check(&after_unclean_election, 1), Err(FetchRejection::NotInSync));
-    let rejoined = after_unclean_election.metadata(3, 1, 2, &[1, 3]);
-    assert_eq!(check(&rejoined, 1), Ok(()));
-    assert_eq!(check(&rejoined.metadata(-1, 2, 3, &[1]), 2), Err(FetchRejection::NotInSync));
+fn leader_prefers_follower_only_while_it_has_lease() {
+    let first = leader_of(&[1, 2]).appended(5).fetched(2, 5);
+    assert_eq!(preferred(&first, 0, &[2]), None, "the follower has had no response");
+    let leased = first.at(1).fetched(2, 5);
+    assert_eq!([16, 17].map(|at| preferred(&leased.clone().at(at), 0, &[2])), [Some(2), None]);
+    assert_eq!(preferred(&leased.fetched(2, 4), 0, &[2]), None, "it fetches a committed record again");
+}
+
+#[test]
+fn follower_serves_consumers_only_under_lease() {
+    let serves = |fixture: Fixture| fixture.state.serves_consumers(fixture.now);
+    let respond = |mut fixture: Fixture, fetch_offset, committed: Option<i64>| {
+        let sent = FollowerPosition {
+            leader_epoch: LeaderEpoch(0),
+            fetch_offset: Offset(fetch_offset),
+            last_fetched_epoch: None,
+            log_start_offset: Offset(0),
+            high_watermark: Offset(8),
+        };
+        fixture.state.on_leader_response(&sent, committed.map(Offset), fixture.now);
+        fixture
+    };
+    let follower = || replica(&[1, 2, 3], 10, 8).metadata(2, 0, 0, &[1, 2]);
+    let leased = || respond(follower(), 10, Some(10));
+    assert!(!serves(follower()) && serves(leased().metadata(2, 0, 1, &[2])), "the metadata does not decide");
+    assert_eq!([30, 31].map(|at| serves(leased().at(at))), [true, false]);
+    for (fetch_offset, committed) in [(10, None), (10, Some(11)), (7, Some(7)), (11, Some(10))] {
+        assert!(!serves(respond(leased(), fetch_offset, committed)), "{fetch_offset}, {committed:?}");
+    }
+    assert!(!serves(respond(leased().metadata(3, 1, 1, &[1, 3]), 10, Some(10))), "another leader epoch");
+    let mut idle = leased().at(60);
+    idle.state.on_idle_response(LeaderEpoch(0), idle.now);
+    assert!(serves(idle.clone()));
+    idle.state.on_truncated(Offset(0), Offset(9));
+    idle.state.on_idle_response(LeaderEpoch(0), idle.now);
+    assert!(!serves(idle));
 }
 
 #[test]

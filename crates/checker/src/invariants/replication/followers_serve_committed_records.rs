@@ -21,6 +21,9 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let AnyEvent::Replica(&ReplicaEvent::FollowerServed { partition, leader_epoch, from, to }) = observed.event else {
         return Ok(());
     };
+    if from == to {
+        return Ok(());
+    }
     let (broker, committed) = (observed.broker, ledger.true_high_watermark(partition));
     let reason = match ledger.matches_committed(broker, partition, to) {
         _ if to > committed => format!("only offsets below {committed} are committed"),

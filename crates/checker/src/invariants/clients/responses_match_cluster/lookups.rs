@@ -78,12 +78,14 @@ pub(super) fn check_replica(ledger: &Ledger, exchange: &Exchange, entry: &Entry<
     let sent = exchange.request_for(entry).map(|sent| sent.number("current_leader_epoch")).filter(|epoch| *epoch >= 0);
     let preferred = entry.fields.find_number(&["preferred_read_replica"]).filter(|id| *id >= 0);
     let replica = preferred.map_or(exchange.broker, |id| BrokerId(id as i32));
+    // `followers_serve_under_lease` decides which followers may serve a fetch.
+    let is_read = preferred.is_none() && exchange.is(&[api::FETCH]);
     let serves = |image: &Image| {
         let rack = || image.broker(replica)?.rack.as_deref();
         let is_closer = || rack() == Some(exchange.request().text("rack_id"));
         entry.partition_in(image).and_then(|tp| image.partition(tp)).is_some_and(|state| {
             sent.is_none_or(|sent| sent == i64::from(state.leader_epoch.0))
-                && state.isr.contains(&replica)
+                && if is_read { &state.replicas } else { &state.isr }.contains(&replica)
                 && (preferred.is_none() || replica != exchange.broker && (state.leader == Some(replica) || is_closer()))
         })
     };

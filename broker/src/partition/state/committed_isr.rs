@@ -1,0 +1,71 @@
+//! Pure. How a leader learns the ISR that the controller has committed.
+//!
+//! The controller's states of a partition have one order: by leader epoch, then by partition epoch. The metadata and
+//! each AlterPartition response carry a whole state, and **the leader has the latest one that it has seen**. No error
+//! code and no timer ends a proposal: the leader repeats it until it has a state in which a late copy of the request can
+//! change nothing.
+//!
+//! - A response includes `min.insync.replicas`, because it may overtake an increase. The high watermark would otherwise
+//!   pass the controller's ELR (KIP-966).
+//! - Only the metadata starts a leader epoch.
+//! - A restore of the quorum can lose a state that no broker has in its metadata, so that none reports the restore.
+//!   A leader that is ahead of its metadata therefore proposes its ISR again at each check for lagging followers.
+
+use super::{PartitionState, ReplicaRole};
+use crate::partition::isr::{IsrProposal, IsrResponse};
+use protocol::error_code::ErrorCode;
+use protocol::ids::MonotonicMillis;
+use runtime::mutated;
+
+#[instrumentation::mutate]
+impl PartitionState {
+    /// Applies the response to a proposal (`Partition.submitAlterPartition`), and returns whether the proposal must be
+    /// sent again. The caller must then call [`Self::reevaluate`].
+    pub fn on_isr_response(&mut self, proposal: &IsrProposal, response: &IsrResponse, now: MonotonicMillis) -> bool {
+        let ReplicaRole::Leader(progress) = &mut self.role else { return false };
+        let committed = response.committed.as_ref().filter(|committed| {
+            committed.leader_epoch == self.leader_epoch
+                && committed.partition_epoch >= self.partition_epoch
+                && progress.is_valid_isr(&committed.isr)
+        });
+        if let Some(committed) = mutated!("isr-change-waits-for-metadata", committed, None) {
+            if committed.partition_epoch > self.partition_epoch {
+                self.min_isr_ahead = Some(mutated!("isr-change-before-metadata", committed.min_isr, 1));
+            }
+            self.partition_epoch = committed.partition_epoch;
+            let passed = mutated!(
+                "rejection-keeps-partition-epoch",
+                committed.partition_epoch,
+                if response.error == ErrorCode::IneligibleReplica {
+                    committed.partition_epoch.next()
+                } else {
+                    committed.partition_epoch
+                }
+            );
+            progress.commit(passed, committed.isr.clone());
+        }
+        if response.error == ErrorCode::IneligibleReplica {
+            progress.back_off(now);
+            if self.min_isr_ahead.is_some() {
+                progress.mark_ineligible(proposal);
+            }
+        }
+        progress.in_flight() == Some(proposal)
+    }
+
+    /// Returns whether this leader has its ISR from a response that the metadata has not reached yet.
+    pub fn is_ahead_of_metadata(&self) -> bool {
+        self.min_isr_ahead.is_some()
+    }
+
+    /// Proposes the ISR without its lagging followers, if there are any or the metadata lacks that ISR. The caller must
+    /// then call [`Self::reevaluate`], because a lagging follower outside the ISR no longer holds back the high
+    /// watermark.
+    pub fn on_tick(&mut self, now: MonotonicMillis) -> Option<IsrProposal> {
+        let is_ahead = mutated!("lost-isr-change-is-not-repeated", self.is_ahead_of_metadata(), false);
+        let ReplicaRole::Leader(progress) = &mut self.role else { return None };
+        let staying = progress.caught_up_members(self.log_end_offset, now);
+        (!progress.is_in_flight() && (staying != *progress.isr() || is_ahead))
+            .then(|| progress.propose(self.leader_epoch, self.partition_epoch, staying))
+    }
+}

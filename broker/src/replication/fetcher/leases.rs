@@ -1,0 +1,42 @@
+//! Renews the leases under which followers serve consumers (`broker/src/partition/state/read_replica.rs`).
+
+use super::Fetcher;
+use crate::partition::context::monotonic_now;
+use crate::partition::state::FollowerPosition;
+use collections::SortedMap;
+use protocol::error_code::ErrorCode;
+use protocol::ids::{MonotonicMillis, Offset, PartitionIndex, TopicId, TopicPartition};
+use protocol::messages::FetchResponse;
+
+impl Fetcher {
+    /// Renews or revokes the lease of each partition of the session. `visited` are those that are not idle. A response
+    /// that arrives after it was `due` counts from then, so that a delay does not extend a lease.
+    pub(super) fn renew_leases(
+        &self,
+        visited: &[(TopicPartition, FollowerPosition)],
+        response: &FetchResponse,
+        due: MonotonicMillis,
+    ) {
+        if response.error_code != ErrorCode::None.code() {
+            return;
+        }
+        // A leader omits a partition only if it accepts the position, and the follower knows its high watermark.
+        let mut committed: SortedMap<_, _> =
+            visited.iter().map(|(tp, sent)| (*tp, Some(sent.high_watermark))).collect();
+        for topic in &response.responses {
+            for data in &topic.partitions {
+                let (topic_id, partition) = (TopicId(topic.topic_id), PartitionIndex(data.partition_index));
+                let is_accepted = data.error_code == ErrorCode::None.code() && data.diverging_epoch.end_offset < 0;
+                committed
+                    .insert(TopicPartition { topic_id, partition }, is_accepted.then_some(Offset(data.high_watermark)));
+            }
+        }
+        let at = due.min(monotonic_now());
+        for (tp, committed) in committed {
+            let Some(sent) = self.session.position(&tp) else { continue };
+            let Some(partition) = self.followed.current(&tp, sent.leader_epoch) else { continue };
+            partition.unless_stalled(|| partition.on_leader_response(sent, committed, at));
+        }
+        self.followed.on_response(at);
+    }
+}

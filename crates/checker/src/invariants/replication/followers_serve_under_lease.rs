@@ -1,0 +1,112 @@
+//! Pure. A follower serves consumers only under a lease: the leader of its epoch has accepted a fetch at its high
+//! watermark or above, and has committed no record that the follower lacks for longer than a lease lasts.
+//!
+//! A response without records counts too, because it keeps the consumer from the leader. Kafka has no bound (KIP-392).
+
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use broker_event::ReplicaEvent;
+use collections::{SortedMap, SortedSet};
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+
+/// Detects followers that keep consumers without the consent of their leader.
+pub const INVARIANT: Invariant = Invariant {
+    name: "followers_serve_under_lease",
+    description: "23: a follower serves consumers only while its leader confirms that it has the committed records",
+    ..Invariant::stateful::<FollowersServeUnderLease>(&[EventKind::Replica, EventKind::Fetch])
+};
+
+#[derive(Default)]
+struct FollowersServeUnderLease(SortedMap<(TopicPartition, LeaderEpoch), Leadership>);
+
+#[derive(Default)]
+struct Leadership {
+    /// Each high watermark of the leader, with its time in nanoseconds.
+    commits: Vec<(Offset, u64)>,
+    /// The followers that have had all committed records at a fetch.
+    confirmed: SortedSet<BrokerId>,
+}
+
+impl Leadership {
+    /// Returns since when a log that ends at `end` has lacked a committed record.
+    fn behind_since(&self, end: Offset) -> Option<u64> {
+        self.commits.get(self.commits.partition_point(|(committed, _)| *committed <= end)).map(|(_, at)| *at)
+    }
+}
+
+/// Returns how long after its fetch a follower's lease can last, in nanoseconds. A clock may run at half its speed.
+fn lease_max(ledger: &Ledger) -> u64 {
+    let longest = |key| ledger.property_range(key).1;
+    // A broker counts whole milliseconds.
+    let lease =
+        (longest("replica.lag.time.max.ms") + longest("replica.fetch.wait.max.ms") + 1).saturating_mul(1_000_000);
+    if ledger.has_exact_clocks() { lease } else { lease.saturating_mul(2) }
+}
+
+impl Check for FollowersServeUnderLease {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let AnyEvent::Replica(event) = observed.event else { return Ok(()) };
+        match *event {
+            ReplicaEvent::BecameLeader { partition, leader_epoch, high_watermark, .. } => {
+                self.0.entry((partition, leader_epoch)).or_default().commits = vec![(high_watermark, observed.at)];
+            }
+            ReplicaEvent::HighWatermark { partition, leader_epoch, high_watermark, leading: true, .. } => {
+                self.0.entry((partition, leader_epoch)).or_default().commits.push((high_watermark, observed.at));
+            }
+            ReplicaEvent::FollowerFetched { partition, leader_epoch, follower, fetch_offset, .. } => {
+                let leadership = self.0.entry((partition, leader_epoch)).or_default();
+                if leadership.behind_since(fetch_offset).is_none() {
+                    leadership.confirmed.insert(follower);
+                }
+            }
+            ReplicaEvent::FollowerServed { partition, leader_epoch, .. } => {
+                let (leadership, broker) = (self.0.entry((partition, leader_epoch)).or_default(), observed.broker);
+                let end = ledger.replica(broker, partition).map_or(Offset::ZERO, |replica| replica.log_end_offset);
+                let behind = leadership.behind_since(end).map(|since| observed.at - since);
+                let reason = if !leadership.confirmed.contains(&broker) {
+                    format!("has not caught up in leader epoch {leader_epoch}")
+                } else if let Some(behind) = behind.filter(|behind| *behind > lease_max(ledger)) {
+                    format!("lacks offset {end}, which was committed {:.1} s ago", behind as f64 / 1e9)
+                } else {
+                    return Ok(());
+                };
+                return Err(format!("{partition}: follower {broker} serves a consumer, but {reason}"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, orders};
+    use protocol::ids::BrokerEpoch;
+    use storage::event::AppendOrigin;
+
+    fn fetched(fixture: Fixture) -> Fixture {
+        let (partition, leader_epoch, follower) = (orders(), LeaderEpoch(0), BrokerId(3));
+        let (broker_epoch, fetch_offset) = (BrokerEpoch(2), Offset(0));
+        fixture
+            .replica(1, ReplicaEvent::FollowerFetched { partition, leader_epoch, follower, broker_epoch, fetch_offset })
+    }
+
+    fn committed(fixture: Fixture) -> Fixture {
+        fixture.append(1, 0, 0, 9, AppendOrigin::Leader).high_watermark(1, 0, 1, &[1, 2], &[1, 2])
+    }
+
+    fn may_serve(fixture: Fixture, leader_epoch: i32) -> bool {
+        let (partition, leader_epoch, from) = (orders(), LeaderEpoch(leader_epoch), Offset(0));
+        fixture.replica(3, ReplicaEvent::FollowerServed { partition, leader_epoch, from, to: from }).verdict.is_ok()
+    }
+
+    #[test]
+    fn check_fails_when_follower_serves_without_lease_or_after_it() {
+        let cluster = || Fixture::new(INVARIANT).cluster();
+        assert!(may_serve(fetched(cluster()).wait(100), 0), "the partition is idle");
+        assert!(may_serve(committed(fetched(cluster())), 0));
+        assert!(!may_serve(committed(fetched(cluster())).wait(100), 0), "the lease has expired");
+        assert!(!may_serve(fetched(committed(cluster())), 0), "the follower was behind at its fetch");
+        assert!(!may_serve(fetched(cluster()), 1), "another leader epoch");
+    }
+}
