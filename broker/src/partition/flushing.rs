@@ -112,6 +112,21 @@ impl Partition {
         })
     }
 
+    /// Checkpoints the leader epochs in the background if the batch at `offset` is the first of its epoch, so that log
+    /// recovery has a second source for it. A failover thus writes nothing for idle partitions.
+    pub(super) fn checkpoint_new_epoch(self: &Arc<Self>, replica: &Replica, offset: Offset) {
+        if replica.log.epochs().last().is_some_and(|latest| latest.start_offset == offset) {
+            let (partition, written, moves) = (self.clone(), replica.log.sync_epochs(), replica.moves);
+            task::spawn("leader-epoch-checkpoint", async move {
+                let Err(error) = written.await else { return };
+                let mut replica = partition.replica.lock();
+                if replica.moves == moves && replica.log.is_offline() {
+                    partition.fail(&mut replica, &error);
+                }
+            });
+        }
+    }
+
     /// Starts a flush of the whole log unless one is running. A running flush starts the next one if needed.
     pub(super) fn begin_flush(self: &Arc<Self>, replica: &mut LockGuard<'_, Replica>) {
         if !replica.is_flushing {

@@ -256,6 +256,8 @@ pub struct Ledger {
     cleaned: SortedMap<TopicPartition, CompactionHistory>,
     /// The replicas with injected corruption, until they are re-replicated.
     corruption: SortedMap<(BrokerId, TopicPartition), budget::ReplicaCorruption>,
+    /// The replicas that have ever had injected corruption.
+    ever_corrupt: SortedSet<(BrokerId, TopicPartition)>,
     /// The next metadata offset of each node, as a controller (`true`) and as a broker (`false`).
     metadata: SortedMap<(BrokerId, bool), MetadataOffset>,
     /// The metadata record that the latest event was the first to apply, with the image before it.

@@ -217,6 +217,11 @@ impl Ledger {
         self.corruption.contains_key(&(broker, partition))
     }
 
+    /// Returns whether a replica has been corrupted at any time.
+    pub fn was_corrupt(&self, broker: BrokerId, partition: TopicPartition) -> bool {
+        self.ever_corrupt.contains(&(broker, partition))
+    }
+
     /// Returns whether a replica had this offset when it was last in sync, and lost it to corruption.
     pub fn lost_to_corruption(&self, broker: BrokerId, partition: TopicPartition, offset: Offset) -> bool {
         self.corruption.get(&(broker, partition)).is_some_and(|corruption| offset < corruption.lost_below)
@@ -278,6 +283,7 @@ impl Ledger {
     }
 
     pub(super) fn corrupt_batch(&mut self, broker: BrokerId, partition: TopicPartition, offset: Offset) {
+        self.ever_corrupt.insert((broker, partition));
         let corruption = self.corruption.entry((broker, partition)).or_default();
         if std::mem::take(&mut corruption.removed) {
             corruption.offsets.clear();

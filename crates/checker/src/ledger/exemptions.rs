@@ -38,8 +38,6 @@ pub enum Exemption {
     QuarantinedCopy,
     /// A replica outside the ISR truncates committed records to fetch them again.
     RefetchedRecords,
-    /// A former leader may have overwritten a batch while it was sending it.
-    TruncatedWhileSent,
     /// A send without a result may have replaced the value that compaction removed.
     IndeterminateSend,
     /// The group has read an earlier topic of the same name.

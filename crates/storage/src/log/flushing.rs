@@ -71,6 +71,11 @@ impl Log {
                 || now.0.saturating_sub(self.durability.flushed_at().0).max(0) as u64 >= self.config.flush_ms)
     }
 
+    /// Returns a task that checkpoints the leader epochs. If the disk is full it fails, but the log stays online.
+    pub fn sync_epochs(&self) -> SyncTask {
+        self.durability.task(SyncPlan { epochs: true, tolerates_full_disk: true, ..SyncPlan::default() })
+    }
+
     /// Returns a task that makes all current records durable and then advances [`Self::recovery_point`].
     pub fn flush(&self) -> SyncTask {
         let (end, from) = (self.log_end_offset(), self.durability.recovery_point());

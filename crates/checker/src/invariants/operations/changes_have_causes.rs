@@ -113,7 +113,8 @@ impl ChangesHaveCauses {
         let deposed = old.leader.filter(|id| new.leader != Some(*id) && new.isr.contains(id))?;
         let balances = ledger.node_properties.values().any(|it| it.boolean("auto.leader.rebalance.enable"));
         let is_balancing = new.leader == new.preferred_leader() && (balances || is_requested(api::ELECT_LEADERS));
-        (!is_balancing).then(|| format!("{tp}: broker {deposed} loses its leadership"))
+        (!is_balancing && !ledger.was_corrupt(deposed, tp))
+            .then(|| format!("{tp}: broker {deposed} loses its leadership"))
     }
 
     fn may_fence(&self, ledger: &Ledger, broker: BrokerId) -> bool {
