@@ -100,7 +100,7 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
         throttles,
         expiry,
         quarantine_permits,
-        repairs: context::PendingRepairs::default(),
+        repairs: mpsc::unbounded_channel().0,
         jobs: changes::JobLists::default(),
     };
     (Arc::new(context), receiver)
@@ -425,7 +425,7 @@ fn leader_throttles_out_of_sync_follower_when_quota_is_exceeded() {
 }
 
 #[test]
-fn follower_reports_corruption_when_last_leader_epoch_is_corrupt() {
+fn follower_discards_last_epoch_when_last_leader_epoch_is_corrupt() {
     run(|| async {
         let (leader, follower) = (Fixture::leading(&[1, 2]).await, Fixture::new(2).await);
         (0..2).for_each(|_| drop(leader.append(Acks::None).unwrap()));
@@ -445,25 +445,11 @@ fn follower_reports_corruption_when_last_leader_epoch_is_corrupt() {
             follower.partition.append_as_follower(&position, &data).map(|result| result.is_current)
         };
         assert!(append(&records).unwrap());
-        assert!(follower.partition.replica.lock().corruption_reported_at.is_none());
-        assert_eq!(append(&second).unwrap_err().error_code(), ErrorCode::CorruptMessage);
-        assert!(follower.partition.replica.lock().corruption_reported_at.is_some(), "the corruption is reported");
-    });
-}
-
-#[test]
-fn follower_reports_corruption_when_log_ends_in_future_epoch() {
-    run(|| async {
-        let fixture = Fixture::new(2).await;
-        fixture.update(1, 5, 0, &[1, 2]);
-        let position = fixture.partition.follower_position(LeaderEpoch(5)).unwrap();
-        let is_reported = |last| {
-            let last_fetched_epoch = Some(LeaderEpoch(last));
-            fixture.partition.check_last_epoch(&FollowerPosition { last_fetched_epoch, ..position });
-            fixture.partition.replica.lock().corruption_reported_at.is_some()
-        };
-        assert!(!is_reported(5), "the leader may have lost the offset");
-        assert!(is_reported(6));
+        for log_end_offset in [1, 0] {
+            assert!(append(&second).unwrap());
+            assert_eq!(follower.partition.status().log_end_offset, Offset(log_end_offset), "it is quarantined first");
+            time::sleep(Duration::from_secs(1)).await;
+        }
     });
 }
 

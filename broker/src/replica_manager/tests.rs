@@ -622,10 +622,10 @@ fn abandoned_log_creation_does_not_cancel_later_one() {
         replicas.creations
     };
     let (earlier, later) = (begin(), begin());
-    replicas.abandon_creation(tp, earlier, false);
+    replicas.abandon_creation(tp, earlier);
     assert!(replicas.is_creating(tp, later) && replicas.without_log.is_empty());
-    replicas.abandon_creation(tp, later, false);
-    assert!(!replicas.hosted.contains_key(&tp) && replicas.without_log.contains_key(&tp));
+    replicas.abandon_creation(tp, later);
+    assert!(!replicas.hosted.contains_key(&tp) && replicas.without_log.contains(&tp));
 }
 
 #[test]

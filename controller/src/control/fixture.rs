@@ -173,21 +173,15 @@ impl Fixture {
     }
 
     /// Like [`Self::report_log_end`], for any partition.
-    pub fn report_log_end_of(&mut self, id: i32, partition: TopicPartition, log_end: (i32, i64)) -> ErrorCode {
-        self.report_log(id, partition, log_end, 0)
-    }
-
-    /// Reports a log in which `missing_offsets` offsets are missing.
-    pub fn report_log(
+    pub fn report_log_end_of(
         &mut self,
         id: i32,
         partition: TopicPartition,
         (leader_epoch, end): (i32, i64),
-        missing_offsets: i64,
     ) -> ErrorCode {
         let last_epoch = (leader_epoch >= 0).then_some(LeaderEpoch(leader_epoch));
         let epochs = last_epoch.map(|epoch| (epoch, Offset(0))).into_iter().collect();
-        let extent = LogExtent { last_epoch, end: Offset(end), missing: missing_offsets, epochs };
+        let extent = LogExtent { last_epoch, end: Offset(end), epochs };
         self.report_extent(id, partition, extent)
     }
 
@@ -197,9 +191,9 @@ impl Fixture {
         self.report(id, info)
     }
 
-    /// Reports a log that needs repair.
-    pub fn report_needs_repair(&mut self, id: i32, partition: TopicPartition) -> ErrorCode {
-        let info = ReplicaLogInfo { is_corrupt: true, ..self.no_log(partition) };
+    /// Reports a damaged log.
+    pub fn report_damage(&mut self, id: i32, partition: TopicPartition) -> ErrorCode {
+        let info = ReplicaLogInfo { log: Some(LogExtent::default()), is_corrupt: true, ..self.no_log(partition) };
         self.report(id, info)
     }
 

@@ -114,7 +114,7 @@ fn follower_quarantines_after_unclean_election_when_last_epoch_is_corrupt() {
     run(|| async {
         let fixture = follower().await;
         // Simulates recovery after a bit flip: the log ends in an epoch that the partition has not reached.
-        drop(fixture.partition.replica.lock().log.assign_epoch(LeaderEpoch(64), Offset(4)));
+        drop(fixture.partition.replica.lock().log.assign_epoch(LeaderEpoch(64)));
         assert_eq!(fixture.partition.latest_epoch(), Some(LeaderEpoch(64)));
         elect_uncleanly(&fixture);
         assert_eq!(truncate(&fixture, 3), 4, "the last record is being quarantined");

@@ -225,9 +225,9 @@ fn cleaner_pauses_while_log_moves_to_another_directory() {
 }
 
 /// Returns whether the log has the record of the single-record batch at `offset`.
-fn has_record(partition: &Partition, offset: i64) -> bool {
-    let read = partition.read_to_copy(Offset(offset), &partition.move_source().unwrap(), 1).unwrap().unwrap();
-    let header = BatchHeader::parse(&read.slice.read().unwrap()).unwrap();
+async fn has_record(partition: &Partition, offset: i64) -> bool {
+    let read = partition.read_for_copy(Offset(offset)..Offset(i64::MAX)).await.unwrap();
+    let header = BatchHeader::parse(&read.records).unwrap();
     header.base_offset == Offset(offset) && header.record_count == 1
 }
 
@@ -244,8 +244,8 @@ fn tombstone_expires_only_when_all_replicas_are_in_sync() {
                 (0..20).for_each(|at| append_keyed(&partition, at % 4));
                 fixture.partitions().compact_due_logs().await;
             }
-            assert!(!has_record(&partition, 61), "a replaced value is removed in any case");
-            assert_eq!(has_record(&partition, 60), is_kept);
+            assert!(!has_record(&partition, 61).await, "a replaced value is removed in any case");
+            assert_eq!(has_record(&partition, 60).await, is_kept);
         }
     });
 }

@@ -70,7 +70,7 @@ fn only_one_replica_starts_empty_when_all_directories_are_missing() {
             broker.publish(&[Record::Topic { name: format!("t{topic}"), topic_id: topic_id(topic) }, partition]);
         }
         time::sleep(Duration::from_secs(1)).await;
-        assert_eq!(broker.partitions().without_log().into_keys().collect::<Vec<_>>(), [tp(1)]);
+        assert_eq!(broker.partitions().without_log().into_iter().collect::<Vec<_>>(), [tp(1)]);
         broker.partitions().shutdown(None).await;
         broker.disk.power_loss();
         broker.start().await;

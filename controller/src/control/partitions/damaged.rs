@@ -33,3 +33,21 @@ pub(super) fn hand_over(draft: &mut MetadataDraft<'_>, leader: BrokerId, info: &
     }
     push_change(draft, tp, state, &change.build());
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::control::fixture::Fixture;
+
+    #[test]
+    fn damaged_leader_hands_over_in_assignment_order_and_stays_in_isr() {
+        let mut fixture = Fixture::new(&[1, 2, 3]);
+        fixture.topic("orders", &[&[1, 2, 3]], &[]);
+        let (tp, _) = fixture.image.partitions().next().unwrap();
+        let leaders = [2, 1, 1, 2, 3].map(|damaged| {
+            fixture.report_damage(damaged, tp);
+            assert_eq!(fixture.partition("orders").isr.len(), 3);
+            fixture.partition("orders").leader.unwrap().0
+        });
+        assert_eq!(leaders, [1, 2, 2, 3, 1]);
+    }
+}

@@ -316,53 +316,8 @@ mod tests {
         leaders_after(&mut fixture, &[(1, (2, 100)), (3, (1, 150))]);
         let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
         let epochs = [(1, 0), (2, 50), (18, 100)].map(|(epoch, start)| (LeaderEpoch(epoch), Offset(start))).to_vec();
-        fixture.report_extent(
-            2,
-            tp,
-            LogExtent { last_epoch: Some(LeaderEpoch(18)), end: Offset(101), missing: 0, epochs },
-        );
+        fixture.report_extent(2, tp, LogExtent { last_epoch: Some(LeaderEpoch(18)), end: Offset(101), epochs });
         assert_eq!(leader(&fixture), Some(2));
-    }
-
-    #[test]
-    fn recovery_subtracts_missing_records_when_comparing_logs() {
-        let leader_of = |ends: [((i32, i64), i64); 3]| {
-            let mut fixture = crashed(&[], &[1, 2, 3]);
-            let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
-            for (id, (end, missing)) in (1..).zip(ends) {
-                assert_eq!(fixture.report_log(id, tp, end, missing), ErrorCode::None);
-            }
-            leader(&fixture)
-        };
-        assert_eq!(leader_of([((1, 100), 0), ((1, 900), 5), ((1, 900), 9)]), Some(2));
-        assert_eq!(leader_of([((1, 898), 0), ((1, 900), 5), ((0, 200), 0)]), Some(1));
-        assert_eq!(leader_of([((1, 900), 1), ((1, 900), 0), ((1, 900), 1)]), Some(2));
-    }
-
-    #[test]
-    fn recovery_waits_for_log_repair_until_operator_forces_election() {
-        let mut fixture = crashed(&[], &[1, 2, 3]);
-        leaders_after(&mut fixture, &[(1, (0, 10)), (2, (0, 20))]);
-        let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
-        fixture.report_needs_repair(3, tp);
-        assert_eq!(leader(&fixture), None);
-        let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
-        fixture.decide(ElectLeaders { request, version: 2 });
-        assert_eq!(leader(&fixture), Some(2));
-    }
-
-    #[test]
-    fn operator_election_fails_when_only_log_needs_repair() {
-        let mut fixture = crashed(&[], &[1, 3]);
-        let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
-        fixture.report_no_log(1, tp);
-        fixture.report_needs_repair(3, tp);
-        let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
-        let response = fixture.decide(ElectLeaders { request, version: 2 });
-        let result = &response.replica_election_results[0].partition_result[0];
-        assert_eq!(result.error_code, ErrorCode::EligibleLeadersNotAvailable.code());
-        assert!(result.error_message.as_ref().is_some_and(|why| why.contains("free up disk space")), "{result:?}");
-        assert_eq!(leader(&fixture), None);
     }
 
     #[test]

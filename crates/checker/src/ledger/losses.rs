@@ -264,7 +264,7 @@ mod tests {
         event::{Budget, ClusterEvent},
         invariants::fixture::{Fixture, in_sync, orders, tag},
     };
-    use storage::event::{AppendOrigin, CleanedBatch, LogEvent};
+    use storage::event::AppendOrigin;
 
     /// Broker 1 commits three records, of which broker 2 has the first, and then broker 2 leads.
     fn failover(is_exposed: bool) -> Fixture {
@@ -312,22 +312,5 @@ mod tests {
         let superseded = |fixture: Fixture| [1, 2, 3].map(|id| fixture.ledger.is_superseded(BrokerId(id), orders()));
         assert_eq!(superseded(failover(true)), [true, false, true]);
         assert_eq!(superseded(failover(true).record(in_sync(&[2, 3]))), [true, false, false]);
-    }
-
-    #[test]
-    fn compaction_counts_only_if_replica_had_lost_batch_by_then() {
-        let has_compacted = |cleaned_at| {
-            let (partition, from, to) = (orders(), Offset(0), Offset(1));
-            let batches = vec![CleanedBatch { base_offset: from, last_offset: from, crc: None, removed: vec![from] }];
-            let fixture = (0..3).fold(Fixture::default().cluster(), |fixture, at| {
-                let fixture = fixture.append(1, at, 0, 7, AppendOrigin::Leader);
-                let batches = if at == cleaned_at { batches.clone() } else { Vec::new() };
-                fixture.log(1, LogEvent::Cleaned { partition, from, to, batches })
-            });
-            let fixture = (0..2).fold(fixture, |fixture, at| fixture.append(2, at, 0, 7, AppendOrigin::Follower));
-            let fixture = fixture.high_watermark(1, 0, 3, &[1, 3], &[1, 3]).elect_uncleanly(2, 1, 2);
-            fixture.ledger.has_compacted_before_loss(partition)
-        };
-        assert_eq!([1, 2].map(has_compacted), [false, true]);
     }
 }

@@ -116,7 +116,7 @@ fn is_fresh(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, commit, epoch, member, orders, orders_name};
+    use crate::invariants::fixture::{Fixture, commit, member, orders_name};
     use storage::event::AppendOrigin;
 
     fn offsets(offset: i64, metadata: &str) -> SortedMap<PartitionName, CommitValue> {
@@ -168,23 +168,6 @@ mod tests {
         assert!(overtaken(&member(1).commit_metadata(4)).is_ok());
         assert!(overtaken(&member(1).commit_metadata(2)).is_err());
         assert!(overtaken(&member(2).commit_metadata(4)).is_err());
-    }
-
-    #[test]
-    fn commit_that_the_next_leader_lost_before_it_was_committed_does_not_count() {
-        let verdict = |held: &[i64]| {
-            let written = fixture().groups(0, 1, vec![commit(5, "a")]).groups(1, 1, vec![commit(6, "b")]);
-            let written = written.groups(2, 1, vec![epoch(1)]);
-            let fixture = held.iter().fold(written, |it, at| it.append(1, *at, 1, 9, AppendOrigin::Leader));
-            let mut fixture = fixture.high_watermark(1, 1, 1, &[1], &[1]);
-            let node = fixture.ledger.nodes.values_mut().next().expect("broker 1 runs");
-            let replica = node.replicas.get_mut(&orders()).expect("broker 1 has appended");
-            replica.missing.extend((!held.contains(&1)).then_some((Offset(1), Offset(2))));
-            let fixture = fixture.elect_uncleanly(1, 2, 3).high_watermark(1, 2, 3, &[1], &[1]);
-            fixture.member(fetch_request()).member(fetch_response(offsets(5, "a"))).verdict
-        };
-        assert_eq!(verdict(&[0, 2]), Ok(()));
-        assert!(verdict(&[0, 1, 2]).is_err());
     }
 
     #[test]

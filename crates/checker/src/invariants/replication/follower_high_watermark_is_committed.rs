@@ -37,8 +37,8 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, elected, orders};
-    use storage::event::{AppendOrigin, LogEvent};
+    use crate::invariants::fixture::Fixture;
+    use storage::event::AppendOrigin;
 
     fn fixture(crc: u32) -> Fixture {
         Fixture::new(INVARIANT)
@@ -58,20 +58,5 @@ mod tests {
     #[test]
     fn check_fails_when_follower_diverges_below_high_watermark() {
         assert!(fixture(8).follower_high_watermark(2, 0, 1).verdict.is_err());
-    }
-
-    #[test]
-    fn high_watermark_may_pass_gap_only_after_replica_was_elected_with_it() {
-        let with_gap = || {
-            let fixture = (0..3).fold(Fixture::new(INVARIANT).cluster(), |it, at| {
-                it.append(1, at, 0, 9, AppendOrigin::Leader).append(2, at, 0, 9, AppendOrigin::Follower)
-            });
-            let (partition, log_start_offset, log_end_offset) = (orders(), Offset(0), Offset(3));
-            let fixture = fixture.high_watermark(1, 0, 3, &[1, 2], &[1, 2]);
-            let fixture = fixture.log(2, LogEvent::Damaged { partition, from: Offset(1), to: Offset(2) });
-            fixture.log(2, LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 })
-        };
-        assert!(with_gap().follower_high_watermark(2, 0, 3).verdict.is_err());
-        assert_eq!(with_gap().record(elected(2, None)).follower_high_watermark(2, 1, 3).verdict, Ok(()));
     }
 }

@@ -147,24 +147,6 @@ mod tests {
     }
 
     #[test]
-    fn check_allows_truncation_to_log_start_only_inside_gap_with_later_hole() {
-        let truncates = |held: &[i64], gap: (i64, i64), isr: &[i32]| {
-            let fixture = Fixture::new(INVARIANT).cluster();
-            let fixture = (0..5).fold(fixture, |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
-            let fixture = fixture.high_watermark(1, 0, 5, &[1, 3], &[1, 3]).record(in_sync(isr));
-            let mut fixture = held.iter().fold(fixture, |it, at| it.append(2, *at, 0, 9, AppendOrigin::Follower));
-            let replicas = &mut fixture.ledger.nodes.get_mut(&BrokerId(2)).expect("broker 2 runs").replicas;
-            let replica = replicas.get_mut(&orders()).expect("broker 2 has appended");
-            (replica.log_start_offset, replica.missing) = (Offset(2), vec![(Offset(gap.0), Offset(gap.1))]);
-            fixture.truncate(2, 5, 2).verdict.is_ok()
-        };
-        assert!(truncates(&[0, 2, 4], (1, 4), &[1, 3]));
-        assert!(!truncates(&[0, 2, 4], (1, 4), &[1, 2, 3]), "the replica is in the ISR");
-        assert!(!truncates(&[0, 2, 3, 4], (1, 4), &[1, 3]), "only deleted records are lost");
-        assert!(!truncates(&[0, 1, 2, 4], (3, 4), &[1, 3]), "the gap starts later");
-    }
-
-    #[test]
     fn check_allows_emptying_log_only_outside_isr_and_behind_cleaned_records() {
         let empties = |isr: &[i32], to| {
             let fixture = Fixture::new(INVARIANT).cluster();
@@ -177,29 +159,6 @@ mod tests {
         assert!(empties(&[1, 3], 2).is_ok());
         assert!(empties(&[1, 3], 1).is_err());
         assert!(empties(&[1, 2, 3], 2).is_err());
-    }
-
-    #[test]
-    fn check_allows_emptying_only_a_compacted_log_with_a_gap_outside_isr() {
-        let empties = |policy: &str, has_gap: bool, isr: &[i32]| {
-            let resource = ConfigResource::Topic("orders".into());
-            let config = metadata::record::Record::Config {
-                resource,
-                name: "cleanup.policy".into(),
-                value: Some(policy.into()),
-            };
-            let fixture = Fixture::new(INVARIANT).cluster().record(config);
-            let fixture = fixture.append(1, 0, 0, 9, AppendOrigin::Leader).append(2, 0, 0, 9, AppendOrigin::Follower);
-            let mut fixture = fixture.high_watermark(1, 0, 1, &[1, 3], &[1, 3]).record(in_sync(isr));
-            if has_gap {
-                fixture = fixture.log(2, LogEvent::Damaged { partition: orders(), from: Offset(1), to: Offset(2) });
-            }
-            fixture.truncate(2, 1, 0).verdict.is_ok()
-        };
-        assert!(empties("compact", true, &[1, 3]));
-        assert!(!empties("delete", true, &[1, 3]));
-        assert!(!empties("compact", false, &[1, 3]));
-        assert!(!empties("compact", true, &[1, 2, 3]));
     }
 
     /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2
@@ -224,23 +183,5 @@ mod tests {
         assert!(stale_truncation(&[1, 2], 2, 3).is_err());
         assert!(stale_truncation(&[2], 3, 3).is_err());
         assert!(stale_truncation(&[2], 3, 2).is_err());
-    }
-
-    #[test]
-    fn check_allows_truncation_of_compacted_batch_only_if_epoch_checkpoint_of_leader_has_flipped_bit() {
-        let passes = |broker, removed, isr: &[i32]| {
-            let fixture = (0..2).fold(Fixture::new(INVARIANT).cluster(), |fixture, at| {
-                fixture.append(1, at, 0, 7, AppendOrigin::Leader).append(3, at, 0, 7, AppendOrigin::Follower)
-            });
-            let at = Offset(removed);
-            let batch = storage::event::CleanedBatch { base_offset: at, last_offset: at, crc: None, removed: vec![at] };
-            let cleaned =
-                LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(2), batches: vec![batch] };
-            let change = DiskChange::FileCorrupted("orders-0/leader-epoch-checkpoint".into());
-            let fixture = fixture.high_watermark(1, 0, 2, &[1, 2, 3], &[1, 2, 3]).log(1, cleaned).record(in_sync(isr));
-            fixture.inject(ClusterEvent::DiskChanged { broker, change }).truncate(3, 2, 1).verdict.is_ok()
-        };
-        assert!(passes(1, 1, &[1, 2]));
-        assert!(!passes(2, 1, &[1, 2]) && !passes(1, 0, &[1, 2]) && !passes(1, 1, &[1, 2, 3]));
     }
 }

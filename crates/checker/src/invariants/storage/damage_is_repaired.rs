@@ -214,12 +214,12 @@ mod tests {
 
     #[test]
     fn rebuilt_log_must_have_same_batches() {
-        assert_eq!([Some(9), Some(8), None].map(|crc| rebuilt_with(crc).result.is_ok()), [true, false, false]);
+        assert_eq!([Some(9), Some(8), None].map(|crc| rebuilt_with(crc).verdict.is_ok()), [true, false, false]);
     }
 
     #[test]
     fn damage_may_stay_only_without_intact_copy() {
-        let later = |fixture: Fixture| fixture.wait(21).inject(ClusterEvent::Healed).result.is_ok();
+        let later = |fixture: Fixture| fixture.wait(21).inject(ClusterEvent::Healed).verdict.is_ok();
         assert_eq!([damaged(&[1]), damaged(&[1, 2]), rebuilt_with(Some(9))].map(later), [false, true, true]);
     }
 }

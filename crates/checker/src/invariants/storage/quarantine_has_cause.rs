@@ -108,9 +108,9 @@ mod tests {
     use super::*;
     use crate::{
         event::DiskChange,
-        invariants::fixture::{Fixture, elected, in_sync, orders},
+        invariants::fixture::{Fixture, elected, orders},
     };
-    use storage::event::AppendOrigin;
+    use storage::event::{AppendOrigin, LogEvent};
 
     /// Broker 1 has one committed record.
     fn with_record() -> Fixture {
@@ -130,17 +130,6 @@ mod tests {
     fn check_fails_when_records_are_quarantined_after_clean_election() {
         assert!(quarantine(with_record().record(elected(2, None))).verdict.is_err());
         assert!(quarantine(with_record().record(elected(2, Some(LeaderRecoveryState::Recovering)))).verdict.is_ok());
-    }
-
-    #[test]
-    fn check_fails_when_repaired_replica_keeps_its_quarantined_data() {
-        let repaired = || {
-            let corrupted = ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset::ZERO };
-            quarantine(with_record().inject(corrupted)).truncate(1, 1, 0).record(in_sync(&[1, 2, 3]))
-        };
-        let later = |fixture: Fixture| fixture.wait(10).inject(ClusterEvent::Settled).verdict;
-        assert!(later(repaired()).is_err());
-        assert!(later(act(repaired(), DirectoryAction::QuarantineDeleted)).is_ok());
     }
 
     #[test]
