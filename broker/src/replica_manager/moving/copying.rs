@@ -49,7 +49,7 @@ impl FutureLog<'_> {
     /// Copies up to the log end offset at the time of the call: under load the copy would never reach a later one.
     /// While the log `is_frozen`, producers are waiting, so the copy waits for nothing.
     pub async fn catch_up(&mut self, is_frozen: bool) -> Result<(), MoveError> {
-        let target = self.partition.status().log_end_offset;
+        let (target, mut has_waited) = (self.partition.status().log_end_offset, false);
         loop {
             self.progress.check(self.partition)?;
             self.progress.record(&self.log);
@@ -70,8 +70,14 @@ impl FutureLog<'_> {
                 time::sleep(POLL_INTERVAL).await;
                 continue;
             }
-            let Some(obstacle) = self.step(&own, start..target).await? else { continue };
-            self.partition.set_repair_status(obstacle);
+            let Some(obstacle) = self.step(&own, start..target).await? else {
+                has_waited = false;
+                continue;
+            };
+            // The first time, a replica may merely have failed one read.
+            if std::mem::replace(&mut has_waited, true) {
+                self.partition.set_repair_status(obstacle);
+            }
             if is_frozen || obstacle == RepairStatus::NoSpace && self.log.size() > 0 {
                 return Err(MoveError::Changed);
             }
