@@ -130,3 +130,20 @@ tests:
           - { labels: '{alertname="GregorUncleanablePartitions",instance="a"}', value: 1 }
           - { labels: '{alertname="GregorCertificateExpiring",instance="a"}', value: 1 }
           - { labels: '{alertname="GregorFileDescriptorsLow",instance="a"}', value: 1 }
+
+  - name: a repair is blocked or does not end, but one that waits for a restart is no alert
+    interval: 1m
+    input_series:
+      - { series: 'gregor_log_damaged_offsets{instance="a",partition="0",status="NoIntactCopy"}', values: 3x30 stale }
+      - { series: 'gregor_log_damaged_offsets{instance="a",partition="0",status="Rebuilding"}', values: _x31 3x40 }
+      - { series: 'gregor_log_damaged_offsets{instance="a",partition="1",status="NoSpace"}', values: 0x30 stale }
+      - { series: 'gregor_log_damaged_offsets{instance="b",partition="0",status="NoIntactCopy"}', values: _x22 3x3 stale }
+      - { series: 'gregor_log_damaged_offsets{instance="b",partition="1",status="Rebuilding"}', values: 3x30 stale }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="GregorLogRepairBlocked",instance="a"}', value: 2 }
+      - <<: *firing
+        eval_time: 65m
+        exp_samples:
+          - { labels: '{alertname="GregorLogRepairSlow",instance="a"}', value: 1 }

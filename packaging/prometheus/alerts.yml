@@ -100,6 +100,20 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A log directory of {{ $labels.instance }} has failed. Check the disk, and restart the node."
+      - alert: GregorLogRepairBlocked
+        # Only a replica that needs a repair has the series, and its value may be 0.
+        expr: gregor_log_damaged_offsets{status!="Rebuilding"}
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot repair a damaged log. Run `gregor topic repair {{ $labels.topic }}`."
+      - alert: GregorLogRepairSlow
+        # Without the status, so that it also covers a repair that keeps starting again.
+        expr: max without (status) (gregor_log_damaged_offsets)
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "A log of {{ $labels.topic }} on {{ $labels.instance }} has needed a repair for an hour."
       - alert: GregorSlowFsync
         expr: |
           histogram_quantile(0.99,

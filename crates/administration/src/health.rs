@@ -1,10 +1,11 @@
 //! The health of a cluster as a client sees it: which addresses respond, whether there is an active controller, and
-//! which partitions have no leader or too few replicas.
+//! which partitions have no leader, too few replicas or a damaged log.
 //!
 //! `gregor doctor` and `gregor cluster status` print a survey. Every other command takes one when it is slow, to say
 //! what it waits for, and the console takes one after another. Of a local cluster more is known: which nodes are
 //! down, that they stay down, and the command that brings them back.
 
+pub mod damage;
 pub mod leaderless;
 mod local;
 mod probe;
@@ -20,6 +21,7 @@ use client::{
     cluster::{Cluster, ClusterOptions},
 };
 use collections::SortedMap;
+use damage::DamageSurvey;
 use std::net::IpAddr;
 
 /// Where the bootstrap addresses come from.
@@ -92,6 +94,8 @@ pub struct ClusterHealth {
     origin: AddressOrigin,
     /// The `min.insync.replicas` of at least the topics that are under-replicated.
     pub min_isr: SortedMap<String, usize>,
+    /// The damage in the logs of the topics.
+    pub damage: DamageSurvey,
     /// Why the topics could not be described.
     pub topics_error: Option<ClientError>,
 }
@@ -107,6 +111,7 @@ impl ClusterHealth {
             local,
             origin: AddressOrigin::CommandLine,
             min_isr: SortedMap::new(),
+            damage: DamageSurvey::default(),
             topics_error: None,
         }
     }
@@ -148,6 +153,7 @@ impl ClusterHealth {
         let admin = Admin::new(Cluster::new(options), plan.options.connection.request_timeout);
         let described = Box::pin(self.describe(&admin, scope, placement)).await;
         self.topics_error = self.topics_error.take().or(described.err());
+        Box::pin(self.survey_damage(plan, scope)).await;
     }
 
     /// Connects to the advertised addresses, except those that are also bootstrap addresses.

@@ -305,8 +305,9 @@ fn node_serves_health_checks_and_all_metrics_of_dashboard_and_alerts() {
         let metrics = metrics_in(file);
         assert!(metrics.len() > 10, "{metrics:?}");
         for metric in metrics {
-            // Only a TLS listener has a certificate.
-            let is_declared = metric.starts_with("gregor_tls_") && has_series(&format!("# TYPE {metric} "));
+            // Only a TLS listener has a certificate, and only a damaged replica has damaged offsets.
+            let may_be_empty = metric.starts_with("gregor_tls_") || metric == "gregor_log_damaged_offsets";
+            let is_declared = may_be_empty && has_series(&format!("# TYPE {metric} "));
             let exists = is_declared || has_series(&format!("{metric} ")) || has_series(&format!("{metric}{{"));
             assert!(exists, "{metric} of {file} is not in the scrape");
         }

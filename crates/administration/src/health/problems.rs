@@ -4,7 +4,7 @@ use super::{
     AddressOrigin, ClusterHealth, LocalNodes, Probe, QuorumState, SurveyScope, is_under_replicated, leaderless,
     loopback_port, probe::ProbeFailure,
 };
-use client::{BrokerId, admin::PartitionDescription};
+use client::{BrokerId, ClientError, admin::PartitionDescription};
 use collections::{SortedMap, SortedSet};
 use protocol::wording::{comma_list, counted};
 
@@ -110,6 +110,8 @@ impl ClusterHealth {
         problems.extend(self.stranded_partitions());
         let unknown = self.topics_error.as_ref().map(|error| format!("cannot describe the topics: {error}"));
         problems.extend(unknown.map(|message| Problem::unavailable(message, false)));
+        problems.extend(self.damaged_partitions());
+        problems.extend(self.unchecked_brokers());
         problems.extend(self.missing_nodes().into_iter().map(Problem::degraded));
         problems.extend(self.under_replicated_partitions());
         problems
@@ -119,6 +121,35 @@ impl ClusterHealth {
     pub fn partition_problems(&self) -> Vec<Problem> {
         let summaries = self.stranded_partitions().into_iter().chain(self.under_replicated_partitions());
         self.leaderless_partitions().into_iter().chain(self.partitions_below_min_isr()).chain(summaries).collect()
+    }
+
+    /// Describes the damaged partitions, starting with those in which requests fail.
+    fn damaged_partitions(&self) -> Vec<Problem> {
+        let problems = self.damage_by_partition().filter_map(|damage| {
+            let message = damage.summary()?;
+            Some(if damage.affects_clients() {
+                Problem::unavailable(message, false)
+            } else {
+                Problem::degraded(message)
+            })
+        });
+        let mut problems: Vec<Problem> = problems.collect();
+        problems.sort_by_key(|problem| problem.severity);
+        let others = counted(problems.len().saturating_sub(TOPICS_MAX), "more partition");
+        problems.truncate(TOPICS_MAX + 1);
+        if let Some(last) = problems.get_mut(TOPICS_MAX) {
+            last.message = format!("{others} with damage: see `gregor topic repair TOPIC`");
+        }
+        problems
+    }
+
+    /// Describes the brokers that did not respond when asked for their logs. Most users lack the permission to ask.
+    fn unchecked_brokers(&self) -> impl Iterator<Item = Problem> {
+        let silent =
+            self.damage.failures.iter().filter(|(_, error)| {
+                !matches!(error, ClientError::Broker { .. } | ClientError::UnsupportedVersion { .. })
+            });
+        silent.map(|(id, error)| Problem::degraded(format!("cannot check the logs of broker {id}: {error}")))
     }
 
     fn stranded_partitions(&self) -> Option<Problem> {

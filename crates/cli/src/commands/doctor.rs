@@ -1,5 +1,5 @@
 //! `gregor doctor`: checks any cluster from the client's host. Connects to every advertised address, and reports a
-//! missing controller and the partitions that lack a leader or replicas.
+//! missing controller and the partitions that lack a leader or replicas, or are damaged.
 
 use super::BootstrapArgs;
 use crate::{

@@ -1,5 +1,7 @@
 //! `gregor topic`: topic administration, covering the common uses of `kafka-topics`.
 
+mod repair;
+
 use super::{
     BootstrapArgs,
     partition_table::{self, InternalTopics},
@@ -24,7 +26,7 @@ use std::process::ExitCode;
 /// Create, list, describe, alter and delete topics, and elect their leaders
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic elect orders\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
+    after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic elect orders\n  gregor topic repair orders\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
 )]
 pub struct TopicArgs {
     #[command(flatten)]
@@ -89,6 +91,7 @@ enum Command {
         #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
         before_offset: i64,
     },
+    Repair(repair::RepairArgs),
     /// Delete topics and all of their records
     Delete {
         /// Topics to delete
@@ -107,15 +110,21 @@ impl TopicArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
             let session = self.bootstrap.connect().await?;
-            session.watch(self.command.dependency(), self.command.run(&session, self.output)).await
+            let (dependency, work) = (self.command.dependency(), Box::pin(self.command.run(&session, self.output)));
+            match dependency {
+                Some(dependency) => session.watch(dependency, work).await,
+                None => work.await,
+            }
         })?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
 impl Command {
-    fn dependency(&self) -> Dependency {
-        match self {
+    /// Returns `None` for a command that says itself what it waits for.
+    fn dependency(&self) -> Option<Dependency> {
+        Some(match self {
+            Self::Repair(_) => return None,
             Self::List | Self::Describe { .. } => Dependency::Brokers,
             Self::Create { .. } | Self::Alter { .. } | Self::Elect { .. } | Self::Delete { .. } => {
                 Dependency::Controller
@@ -123,7 +132,7 @@ impl Command {
             Self::DeleteRecords { name, partition, .. } => {
                 Dependency::ChangeLog(name.clone(), PartitionIndex(*partition))
             }
-        }
+        })
     }
 
     async fn run(self, session: &Session, format: OutputFormat) -> Result<(), CliError> {
@@ -170,6 +179,7 @@ impl Command {
                 });
                 output::print_changes(format, outcomes)
             }
+            Self::Repair(args) => Box::pin(args.run(session, format)).await,
             Self::Delete { names } => {
                 let describe = |name: &str, ()| (format!("deleted topic {name}"), json!({ "topic": name }));
                 report(session, format, admin.delete_topics(&names).await?, describe).await

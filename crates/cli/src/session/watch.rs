@@ -167,18 +167,20 @@ impl Session {
     }
 
     async fn wait_for_controller(&self) -> Result<(), CliError> {
-        let problem = async || Ok(self.survey(&SurveyScope::Nodes).await.quorum_problem().map(|it| it.message));
+        let problem =
+            async || Ok(self.survey(&SurveyScope::Nodes, PROBE_TIMEOUT).await.quorum_problem().map(|it| it.message));
         self.retry(Duration::ZERO, problem).await
     }
 
-    async fn survey(&self, scope: &SurveyScope) -> ClusterHealth {
-        let health = Box::pin(health::survey(&self.target, scope, PROBE_TIMEOUT)).await;
+    /// Takes a [survey](health::survey), through the other brokers if no bootstrap server responds.
+    pub async fn survey(&self, scope: &SurveyScope, timeout: Duration) -> ClusterHealth {
+        let health = Box::pin(health::survey(&self.target, scope, timeout)).await;
         if self.other_brokers.is_empty() || health.bootstrap.iter().any(|probe| probe.result.is_ok()) {
             return health;
         }
         // The clients carry on with the other brokers.
         let target = ClusterTarget { options: self.options(), ..self.target.clone() };
-        Box::pin(health::survey(&target, scope, PROBE_TIMEOUT)).await
+        Box::pin(health::survey(&target, scope, timeout)).await
     }
 
     /// Reports the cause of each stall, and returns the one for which the work is abandoned.
@@ -195,7 +197,7 @@ impl Session {
                     continue;
                 }
                 let scope = dependency.scope();
-                let blocking = self.survey(&scope).await.obstacles(&scope).into_iter();
+                let blocking = self.survey(&scope, PROBE_TIMEOUT).await.obstacles(&scope).into_iter();
                 let is_final = |problem: &Problem| match self.target.wait {
                     Some(wait) => since.elapsed() >= wait,
                     None => problem.is_permanent,

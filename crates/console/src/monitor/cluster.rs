@@ -6,7 +6,7 @@ use crate::{
     offsets::{self, EARLIEST, LATEST, ListedOffsets},
     snapshot::{ClusterSnapshot, PartitionStatus, TopicStatus},
 };
-use administration::health::{AddressOrigin, ClusterHealth, ProbePlan};
+use administration::health::{AddressOrigin, ClusterHealth, ProbePlan, damage::DamageSurvey};
 use client::{
     BrokerId, ClientError, IsolationLevel, PartitionName, TopicId,
     admin::{PartitionDescription, TopicDescription},
@@ -21,7 +21,7 @@ use protocol::messages::{
 use runtime::time;
 use std::sync::Arc;
 
-/// One sample in this many also asks for the sizes of the logs, and one in this many for all configurations.
+/// One sample in this many also asks for the sizes and damage of the logs, and one in this many for all configurations.
 const SIZES_EVERY: u64 = 5;
 const CONFIGS_EVERY: u64 = 20;
 const TOPICS_PER_REQUEST: usize = 500;
@@ -35,6 +35,8 @@ struct Sampler {
     brokers: ProbePlan,
     /// The advertised addresses that responded last, through which the console outlasts its bootstrap servers.
     responsive: Vec<String>,
+    /// What the brokers reported with the last sizes.
+    damage: DamageSurvey,
     /// The number of samples since the last requested refresh.
     round: u64,
 }
@@ -42,7 +44,13 @@ struct Sampler {
 pub(super) async fn run(mut pacer: Pacer) {
     let monitor = pacer.monitor.clone();
     let brokers = ProbePlan::new(&monitor.options.client, REQUEST_TIMEOUT);
-    let mut sampler = Sampler { monitor: monitor.clone(), brokers, responsive: Vec::new(), round: 0 };
+    let mut sampler = Sampler {
+        monitor: monitor.clone(),
+        brokers,
+        responsive: Vec::new(),
+        damage: DamageSurvey::default(),
+        round: 0,
+    };
     loop {
         let partitions = monitor.cluster().topics.values().map(|topic| topic.partitions.len()).sum();
         sampler.round = if pacer.wait(partitions).await { 0 } else { sampler.round + 1 };
@@ -76,14 +84,16 @@ impl Sampler {
         if after.is_reachable() {
             Box::pin(self.add_offsets(&mut after, before.described_at)).await;
             if self.round.is_multiple_of(SIZES_EVERY) {
-                Box::pin(self.add_sizes(&mut after)).await;
+                Box::pin(self.describe_logs(&mut after)).await;
             }
             sum_up(&mut after, &mut health);
         }
+        health.damage = std::mem::take(&mut self.damage);
         after.problems = health.problems();
         after.severity = after.problems.first().map(|problem| problem.severity);
         let of_partitions = health.partition_problems();
         after.problems.retain(|problem| !of_partitions.contains(problem));
+        self.damage = health.damage;
         after
     }
 
@@ -172,7 +182,7 @@ impl Sampler {
         }
     }
 
-    async fn add_sizes(&self, cluster: &mut ClusterSnapshot) {
+    async fn describe_logs(&mut self, cluster: &mut ClusterSnapshot) {
         let (request, mut asked, mut calls) =
             (DescribeLogDirsRequest::default().with_topics(None), Vec::new(), Vec::new());
         for id in cluster.nodes.keys().copied().map(BrokerId) {
@@ -182,10 +192,11 @@ impl Sampler {
             }
         }
         let responses = join_all(calls).await;
-        cluster.size_error = None;
+        (cluster.size_error, self.damage) = (None, DamageSurvey::default());
         let topics = Arc::make_mut(&mut cluster.topics);
         for (id, response) in asked.into_iter().zip(responses) {
             let Ok(response) = response else { continue };
+            self.damage.add(id, &response);
             if let Some(error) = ClientError::from_code(response.error_code, None) {
                 cluster.size_error = Some(error.to_string());
             }

@@ -1,6 +1,7 @@
 //! Flips one bit in each field of each kind of file on one of three replicas. Each field has its own partition.
+//! A flip on the only replica needs an operator.
 
-use super::{TestCluster, flood::send_request, process::connect, run_tool};
+use super::{TestCluster, flood::send_request, http_get, process::connect, run_tool};
 use protocol::{
     messages::{
         DeleteRecordsRequest,
@@ -9,6 +10,7 @@ use protocol::{
     },
     record_batch::batches,
 };
+use serde_json::json;
 use std::{
     fs,
     io::Write,
@@ -198,4 +200,41 @@ fn flipped_bits_on_one_replica_lose_no_record_after_crash_of_all() {
         ["1", "2", "3"].iter().for_each(|node| assert!(nodes.cluster(&["kill", node]).status.success()));
     };
     flip_every_field("flips-crash", kill_all, true);
+}
+
+#[test]
+fn only_replica_keeps_damaged_batch_until_operator_accepts_its_loss() {
+    let nodes = TestCluster::start("repair", 1);
+    let (data, accept) = (nodes.folder.join("node-1/data"), "topic repair orders --partition 0 --accept-data-loss");
+    nodes.ok("topic create orders -p 1");
+    ["a\n", "b\n", "c\n"].iter().for_each(|line| nodes.produce("orders", line));
+    assert!(nodes.ok(accept).starts_with("no broker reports damage in orders-0"));
+    assert!(nodes.cluster(&["kill", "1"]).status.success());
+    flip_field(&data.join("orders-0"), Field::ClosedSegment(61));
+    let read_segment = |folder: &Path| fs::read(&files_with(folder, ".log")[0]).expect("the file is readable");
+    let damaged = read_segment(&data.join("orders-0"));
+    nodes.cluster(&["start"]);
+
+    let doctor = || nodes.gregor(&["doctor"]).output().expect("the binary runs");
+    let verdict = || String::from_utf8_lossy(&doctor().stdout).into_owned();
+    let is_advised = |_| {
+        std::thread::sleep(Duration::from_millis(200));
+        verdict().contains(accept)
+    };
+    assert!((0..300).any(is_advised), "{}", verdict());
+    assert!(verdict().starts_with("unavailable: orders-0 on broker 1 is damaged at offset 1,"), "{}", verdict());
+    assert_eq!(doctor().status.code(), Some(1));
+    let offsets = json!([{ "first": 1, "last": 1 }]);
+    assert_eq!(nodes.json("topic repair orders")[0]["offsets"], offsets);
+    let series = r#"gregor_log_damaged_offsets{topic="orders",partition="0",status="NoIntactCopy"} 1"#;
+    assert!(http_get(nodes.base_port + 552, "/metrics").contains(series));
+
+    assert_eq!(nodes.json(accept)[0]["accepted_offsets"], offsets);
+    nodes.produce("orders", "d\n");
+    let consume = "consume orders --from-beginning --exit --isolation read_committed";
+    assert_eq!(nodes.ok(consume), "a\nc\nd\n");
+    assert_eq!(read_segment(&files_with(&data, "-stray")[0]), damaged);
+    assert!(nodes.cluster(&["kill", "1"]).status.success() && nodes.cluster(&["start"]).status.success());
+    assert_eq!(nodes.ok(consume), "a\nc\nd\n");
+    nodes.ok("doctor --wait 60s");
 }

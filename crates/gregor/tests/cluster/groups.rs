@@ -19,7 +19,7 @@ impl TestCluster {
     }
 
     /// Runs a command with `-o json` and parses its output.
-    fn json(&self, line: &str) -> Value {
+    pub fn json(&self, line: &str) -> Value {
         let output = self.ok(&format!("{line} -o json"));
         serde_json::from_str(&output).unwrap_or_else(|error| panic!("{error}: {output}"))
     }
@@ -32,7 +32,8 @@ impl TestCluster {
         output
     }
 
-    fn produce(&self, line: &str, lines: &str) {
+    /// Runs `gregor produce` with `lines` as its input.
+    pub fn produce(&self, line: &str, lines: &str) {
         let mut command = self.gregor(&words(&format!("produce {line}")));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("the binary runs");
         child.stdin.take().expect("stdin is piped").write_all(lines.as_bytes()).expect("the input is written");

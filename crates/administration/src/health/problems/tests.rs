@@ -1,7 +1,11 @@
 use super::*;
 use crate::health::NodeState::{self, CutFromClients, Down, Isolated, Paused, Running};
 use crate::health::probe::ProbeReply;
-use client::{ClientError, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, admin::TopicDescription};
+use client::{ClientError, ErrorCode, LeaderEpoch, PartitionIndex, PartitionName, TopicId, admin::TopicDescription};
+use protocol::{
+    ids::Offset,
+    internal::{DamageReport, RepairStatus},
+};
 
 /// Places a key of one letter as Kafka does.
 fn placement(key: &str, count: usize) -> PartitionIndex {
@@ -82,6 +86,23 @@ fn partition_problems_are_permanent_only_when_local_nodes_stay_down() {
     !unavailable: two-0 accepts no writes with acks=all: it has 1 of the 2 in-sync replicas that min.insync.replicas requires, because node 3 is down: run `gregor cluster restart 3 --dir other` (1 more partition of this topic below min.insync.replicas)
     degraded: node 3 is down: run `gregor cluster restart 3 --dir other`
     degraded: replicas out of sync in 2 partitions: two-0, two-1
+    ");
+}
+
+#[test]
+fn damage_makes_partition_unavailable_only_on_its_leader() {
+    let mut health = cluster("localhost:1", &[(1, "localhost:1", true), (2, "localhost:2", true)]);
+    health.topics.insert("one".into(), topic(&[1, 2, 3], &[1, 2, 3]));
+    for (index, damaged, status) in [(0, 2, RepairStatus::NoSpace), (1, 1, RepairStatus::NoIntactCopy)] {
+        let offsets = vec![Offset(7)..Offset(8), Offset(20)..Offset(30)];
+        let report = DamageReport { offsets, is_read_only: true, status };
+        let logs = [1, 2].map(|id| (BrokerId(id), (id == damaged).then(|| report.clone())));
+        health.damage.logs.insert(PartitionName::new("one", PartitionIndex(index)), logs.into());
+    }
+    insta::assert_snapshot!(lines(&health), @r"
+    unavailable: one-1 on broker 1 is damaged at offsets 7,20-29, and rejects producers and read_committed consumers: no running replica has an intact copy; bring back broker 3, or give the records up with `gregor topic repair one --partition 1 --accept-data-loss`
+    degraded: one-0 on broker 2 is damaged at offsets 7,20-29: free space for a second copy of the log, or move it to another log directory
+    degraded: broker 3 is down or fenced
     ");
 }
 
