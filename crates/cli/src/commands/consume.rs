@@ -292,7 +292,8 @@ impl ConsumeArgs {
             let mut started = SortedSet::new();
             while remaining > 0 && !(self.exit && ends.is_empty()) {
                 let mut records = Box::pin(poll_and_reset(&consumer, session.timeout)).await?;
-                is_served.set(!records.is_empty() || can_fetch(session, &consumer));
+                // With --exit, offsets remain to be read, so the consumer is never merely idle.
+                is_served.set(!records.is_empty() || !self.exit && can_fetch(session, &consumer));
                 if let Some(time) = self.from_time {
                     // A partition may get older records before its first one of that time.
                     records.retain(|record| {

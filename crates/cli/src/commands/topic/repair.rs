@@ -173,6 +173,7 @@ impl LossConsent {
         }
         let offsets = damage::offsets_named(self.offsets.as_deref().unwrap_or_default());
         eprintln!("gregor: giving up {offsets} of {}, except for what a running replica has intact", partition.tp);
+        eprintln!("gregor: a transaction whose marker is among them hangs, or ends as its producer's next one does");
     }
 }
 
@@ -206,7 +207,8 @@ mod tests {
     /// Returns a partition that broker 1 leads. Each report is a broker, its damaged offset and its status.
     fn partition(reports: &[(i32, i64, RepairStatus)], absent: &[i32]) -> PartitionDamage {
         let report = |&(id, at, status): &(i32, i64, RepairStatus)| {
-            (BrokerId(id), DamageReport { offsets: vec![Offset(at)..Offset(at + 1)], is_read_only: false, status })
+            let damaged = Offset(at)..Offset(at + 1);
+            (BrokerId(id), DamageReport { offsets: vec![damaged], is_read_only: false, status })
         };
         PartitionDamage {
             tp: PartitionName::new("orders", PartitionIndex(0)),
@@ -220,13 +222,13 @@ mod tests {
     fn consent_covers_only_announced_offsets_and_absent_replicas() {
         let stuck = partition(&[(1, 7, NoIntactCopy)], &[3]);
         let mut consent = LossConsent::new(&stuck);
-        for now in [
+        for state in [
             partition(&[(1, 7, Rebuilding)], &[3]),
             partition(&[(2, 7, NoIntactCopy)], &[3]),
             partition(&[(1, 7, NoIntactCopy)], &[2, 3]),
             partition(&[], &[1, 3]),
         ] {
-            assert!(matches!(consent.next_step(&now), Ok(RepairStep::Wait(_))), "{now:?}");
+            assert!(matches!(consent.next_step(&state), Ok(RepairStep::Wait(_))), "{state:?}");
         }
         for _ in 0..2 {
             assert_eq!(consent.next_step(&stuck).unwrap(), RepairStep::Accept(BrokerId(1)));
