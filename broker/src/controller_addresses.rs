@@ -2,12 +2,26 @@
 //!
 //! A broker with `controller.quorum.voters` uses exactly those while the quorum is static. Otherwise it learns the voters
 //! from the controllers (KIP-853).
+//!
+//! A broker belongs to one quorum: that of its metadata checkpoint, or else the first one that it finds with a leader. It
+//! uses a connection to a controller only after that controller has shown the id of this quorum.
 
+use crate::failure::METADATA_CHECKPOINT;
 use collections::SortedMap;
-use protocol::{ids::BrokerId, messages::DescribeClusterResponse};
+use protocol::{
+    ids::{BrokerId, TermId},
+    internal::quorum_id,
+    messages::{DescribeClusterRequest, DescribeClusterResponse},
+};
 use requests::address::{host_and_port, is_loopback};
-use runtime::sync::watch;
-use std::sync::atomic::{AtomicBool, Ordering};
+use runtime::{sync::watch, time};
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicBool, AtomicU64, Ordering},
+};
+
+/// The interval between the errors about a controller of another quorum.
+const REPORT_INTERVAL_MS: u64 = 10_000;
 
 /// The `host:port` of each controller, by node id.
 pub type Voters = SortedMap<BrokerId, String>;
@@ -24,6 +38,9 @@ pub struct QuorumLeader {
 /// Where a broker finds the controllers.
 pub struct ControllerAddresses {
     cluster_id: String,
+    quorum_id: OnceLock<TermId>,
+    /// The monotonic time from which the next controller of another quorum is reported.
+    report_at_ms: AtomicU64,
     /// The addresses in the configuration.
     configured: Vec<String>,
     known: watch::Sender<Voters>,
@@ -37,11 +54,43 @@ impl ControllerAddresses {
     pub fn new(cluster_id: &str, voters: &Voters, bootstrap_servers: &[String], stored: Voters) -> Self {
         Self {
             cluster_id: cluster_id.to_owned(),
+            quorum_id: OnceLock::new(),
+            report_at_ms: AtomicU64::new(0),
             configured: voters.values().chain(bootstrap_servers).cloned().collect(),
             learns: AtomicBool::new(voters.is_empty() || !stored.is_empty()),
             known: watch::channel(voters.clone().into_iter().chain(stored).collect()).0,
             leader: watch::channel(None).0,
         }
+    }
+
+    /// Sets the quorum that an earlier run has followed.
+    pub fn of_quorum(self, quorum_id: Option<TermId>) -> Self {
+        Self { quorum_id: quorum_id.map(OnceLock::from).unwrap_or_default(), ..self }
+    }
+
+    /// Returns whether the broker may use the controller at `address`, given its response to [`describe_controllers`].
+    /// A configured controller of another cluster is left to reject the broker, which then says so.
+    pub fn admits(&self, address: &str, response: &DescribeClusterResponse) -> bool {
+        if response.cluster_id.as_str() != self.cluster_id {
+            return self.configured.iter().any(|it| it == address);
+        }
+        let Some(theirs) = quorum_id(response) else { return false };
+        let has_leader = BrokerId::from_wire(response.controller_id.0).is_some();
+        let own = if has_leader { Some(self.quorum_id.get_or_init(|| theirs)) } else { self.quorum_id.get() };
+        let Some(own) = own.copied() else { return false };
+        if own != theirs && self.report_at_ms.load(Ordering::Relaxed) <= time::now().as_millis() {
+            runtime::reachable!("broker ignores a controller of another quorum");
+            self.report_at_ms.store(time::now().as_millis() + REPORT_INTERVAL_MS, Ordering::Relaxed);
+            tracing::error!(
+                controller = address,
+                quorum_id = %own,
+                other_quorum_id = %theirs,
+                "another quorum has this cluster's id, and the broker ignores it: stop that controller, or restore its \
+                 metadata. To join it, and quarantine every log that is unknown to it, stop the broker and delete the \
+                 file {METADATA_CHECKPOINT} in each log directory"
+            );
+        }
+        runtime::mutated!("broker-follows-other-quorum", own == theirs, true)
     }
 
     /// Returns the controllers whose ids are known.
@@ -66,10 +115,12 @@ impl ControllerAddresses {
     }
 
     /// Takes note of the response of controller `sender` at `address`. Only the leader's list replaces the known one,
-    /// because any other may be old. Returns false if the response is from another cluster that has taken over a stored
-    /// address; a configured one is left to reject the broker, which then says so.
+    /// because any other may be old. Returns whether the broker [admits](Self::admits) the sender.
     pub fn learn(&self, sender: Option<BrokerId>, address: &str, response: &DescribeClusterResponse) -> bool {
-        if response.cluster_id.as_str() != self.cluster_id && !self.configured.iter().any(|it| it == address) {
+        let is_admitted = self.admits(address, response);
+        // Any controller of the cluster may show a new broker the way to a leader.
+        let is_searching = self.quorum_id.get().is_none() && response.cluster_id.as_str() == self.cluster_id;
+        if !is_admitted && !is_searching {
             return false;
         }
         if self.learns.load(Ordering::Acquire) && !response.brokers.is_empty() {
@@ -85,7 +136,7 @@ impl ControllerAddresses {
             }));
             self.known.send_if_modified(|known| std::mem::replace(known, next) != *known);
         }
-        true
+        is_admitted
     }
 
     /// Returns the leader that a link has discovered last.
@@ -102,6 +153,11 @@ impl ControllerAddresses {
     pub fn start_learning(&self) {
         self.learns.store(true, Ordering::Release);
     }
+}
+
+/// Returns the request for a controller's quorum, voters and leader. Endpoint type 2 selects the controllers (KIP-919).
+pub fn describe_controllers() -> DescribeClusterRequest {
+    DescribeClusterRequest::default().with_endpoint_type(2)
 }
 
 /// Returns one line `ID@HOST:PORT` for each voter.
@@ -146,6 +202,19 @@ mod tests {
         assert_eq!((ids(&addresses), addresses.candidates().pop()), (vec![2, 3], Some((None, "c:1".to_owned()))));
         assert!(!addresses.learn(Some(BrokerId(3)), "c:3", &response("theirs", 3, &[3, 4])));
         assert_eq!(ids(&addresses), [2, 3]);
+    }
+
+    #[test]
+    fn broker_keeps_to_first_quorum_that_it_finds_with_leader() {
+        let addresses = ControllerAddresses::new("ours", &Voters::new(), &["c:1".to_owned()], Voters::new());
+        let learn = |quorum: Option<u64>, leader, voters: &[i32]| {
+            let response = protocol::internal::with_quorum_id(response("ours", leader, voters), quorum.map(TermId));
+            addresses.learn(Some(BrokerId(1)), "c:1", &response)
+        };
+        assert!(!learn(Some(8), -1, &[1]) && !learn(None, 1, &[1]));
+        assert!(learn(Some(7), 2, &[1, 2]) && learn(Some(7), -1, &[1, 2]));
+        assert!(!learn(Some(8), 1, &[1]) && !learn(None, 1, &[1]));
+        assert_eq!(ids(&addresses), [1, 2]);
     }
 
     #[test]

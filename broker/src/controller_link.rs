@@ -11,7 +11,7 @@
 
 mod claims;
 
-use crate::controller_addresses::{ControllerAddresses, QuorumLeader};
+use crate::controller_addresses::{ControllerAddresses, QuorumLeader, describe_controllers};
 use claims::LeaderClaims;
 use connection::{ClientError, Connection, ConnectionOptions};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -20,7 +20,7 @@ use protocol::ids::BrokerId;
 use protocol::internal::{ReplicaLogInfoResponse, leader_term};
 use protocol::messages::{
     AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatResponse,
-    BrokerRegistrationResponse, DescribeClusterRequest, EnvelopeResponse, Request,
+    BrokerRegistrationResponse, EnvelopeResponse, Request,
 };
 use runtime::sync::{AsyncMutex, Lock, LockRank, Notify};
 use runtime::time::{self, Instant};
@@ -370,9 +370,7 @@ impl ControllerLink {
         address: &str,
         connection: &Connection,
     ) -> Option<(u64, Option<BrokerId>)> {
-        // Endpoint type 2 selects the controller endpoints (KIP-919).
-        let request = DescribeClusterRequest::default().with_endpoint_type(2);
-        let response = connection.call_with_timeout(&request, CONNECT_TIMEOUT).await.ok()?;
+        let response = connection.call_with_timeout(&describe_controllers(), CONNECT_TIMEOUT).await.ok()?;
         if response.error_code == ErrorCode::ClusterAuthorizationFailed.code()
             && !self.is_denied.swap(true, Ordering::Relaxed)
         {

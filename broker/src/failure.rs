@@ -20,7 +20,7 @@ pub enum BrokerFailure {
     /// operator.
     #[error(
         "the metadata log has diverged: this broker is at {0}, which the active controller does not have; the controllers were \
-         restored from a backup, or lost their metadata"
+         restored from a backup"
     )]
     MetadataDiverged(MetadataPosition),
     /// A committed record or snapshot has a newer version than this broker supports. Continuing would serve stale

@@ -10,8 +10,11 @@
 mod selector;
 
 use crate::{
-    controller_addresses::ControllerAddresses, controller_link::ControllerLink, event::ReplicaEvent,
-    failure::BrokerFailure, partition::context::monotonic_now,
+    controller_addresses::{ControllerAddresses, describe_controllers},
+    controller_link::ControllerLink,
+    event::ReplicaEvent,
+    failure::BrokerFailure,
+    partition::context::monotonic_now,
 };
 use bytes::Bytes;
 use collections::SortedMap;
@@ -83,6 +86,8 @@ enum MetadataFetchError {
     Call(#[from] ClientError),
     #[error("the controller rejected the metadata fetch: {0}")]
     Rejected(ErrorCode),
+    #[error("the controller has not shown that it belongs to this broker's quorum")]
+    NotAdmitted,
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
@@ -221,6 +226,10 @@ impl MetadataCache {
                 is_observed: false,
             };
             let connection = Connection::connect(address, options).await?;
+            let described = connection.call(&describe_controllers()).await?;
+            if described.error_code != ErrorCode::None.code() || !source.controllers.admits(address, &described) {
+                return Err(MetadataFetchError::NotAdmitted);
+            }
             connections.insert(target, connection);
         }
         let position = self.image().history().position();

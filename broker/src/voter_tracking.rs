@@ -18,10 +18,12 @@ const FILE: &str = "controller-addresses";
 /// The interval at which a broker asks the active controller for the voters.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the addresses in the configuration and in the log directories.
+/// Returns the addresses in the configuration and in the log directories, for the quorum that those belong to.
 pub fn load(config: &BrokerConfig, partitions: &ReplicaManager) -> ControllerAddresses {
     let stored = partitions.read_hints(FILE).flat_map(|text| controller_addresses::parse(&text)).collect();
+    let quorum_id = partitions.read_metadata_checkpoint().and_then(|checkpoint| checkpoint.quorum_id);
     ControllerAddresses::new(&config.cluster_id, &config.controllers, &config.bootstrap_servers, stored)
+        .of_quorum(quorum_id)
 }
 
 /// Follows the voters, from the time that the quorum is dynamic until shutdown.

@@ -18,7 +18,9 @@ mod server;
 
 pub use config::ControllerConfig;
 pub use metadata::event;
-pub use raft::{DynamicQuorumConfig, Leadership, LogOpenError, MemberEndpoint, QuorumOptions, RaftStartError};
+pub use raft::{
+    DynamicQuorumConfig, IDENTITY_FILE, Leadership, LogOpenError, MemberEndpoint, QuorumOptions, RaftStartError,
+};
 pub use requests::address;
 
 use control::{ControllerState, ControllerStateConfig};
@@ -213,8 +215,7 @@ impl Controller {
         self.raft.leadership().current()
     }
 
-    /// Returns whether this controller votes. It does not while it catches up after starting with an empty disk or a
-    /// changed voter set.
+    /// Returns whether this controller votes. It does not while it catches up after starting with an empty log.
     pub fn is_voting(&self) -> bool {
         self.raft.is_voting()
     }

@@ -11,6 +11,7 @@ mod contact;
 mod description;
 #[cfg(test)]
 mod golden;
+mod identity;
 mod leadership;
 mod log_store;
 mod members;
@@ -29,6 +30,7 @@ use applied::AppliedMetadata;
 use bytes::Bytes;
 use collections::SortedMap;
 use contact::LeaderContact;
+use identity::IdentityFile;
 use log_store::{LogOwner, LogStore};
 use network::{PeerOptions, SnapshotMessage};
 use openraft::{
@@ -41,7 +43,7 @@ use parts::{MessagePart, Reassembly};
 use peers::Peers;
 use protocol::{
     error_code::ErrorCode,
-    ids::{BrokerId, DirectoryId, MetadataOffset},
+    ids::{BrokerId, DirectoryId, MetadataOffset, TermId},
     internal::RaftMessageType,
 };
 use runtime::{
@@ -58,6 +60,7 @@ use voter::{LocalVoter, LoggedVoters};
 
 pub use configuration::{DynamicQuorumConfig, QuorumConfig, QuorumOptions};
 pub use description::MemberState;
+pub use identity::IDENTITY_FILE;
 pub use leadership::{Leadership, LeadershipWatch};
 pub use log_store::LogOpenError;
 pub use members::{MemberEndpoint, Members, ReplicaKey};
@@ -77,28 +80,19 @@ pub enum RaftStartError {
     /// The `voters` file cannot be read or written.
     #[error("cannot read or write {DIRECTORY}/voters")]
     VotersFile(#[source] io::Error),
-    /// The configuration removes a majority of the voters.
+    /// The identity file cannot be read.
+    #[error("cannot read {IDENTITY_FILE}")]
+    IdentityFile(#[source] io::Error),
+    /// The configuration has other voters than the static quorum.
     #[error(
-        "controller.quorum.voters has the ids {configured}, but the quorum has {stored}: the removed \
-         controllers are a majority and may hold the only copies of committed metadata. Remove at most {} at a \
-         time; if they are lost, start this controller with the old voters, then start the others with empty \
-         directories",
-        stored.majority() - 1
+        "controller.quorum.voters has the ids {configured}, but the quorum has {stored}: list those again, and change \
+         the voters with `gregor quorum upgrade`, `add` and `remove`"
     )]
-    VotersRemoved {
+    VotersChanged {
         /// The voter set stored on disk.
         stored: VoterSet,
         /// The voter set in the configuration.
         configured: VoterSet,
-    },
-    /// The configuration removes a voter that may hold entries that this controller is still missing.
-    #[error(
-        "this controller has not caught up with the voters {stored}: start it with those voters, and remove one \
-         only after /readyz returns ok"
-    )]
-    VotersRemovedEarly {
-        /// The voter set stored on disk.
-        stored: VoterSet,
     },
     /// The log is that of a static quorum, and the configuration that of a dynamic one.
     #[error(
@@ -111,12 +105,12 @@ pub enum RaftStartError {
     },
     /// `meta.properties` is damaged or belongs to another log. The leader would never accept this controller.
     #[error(
-        "the metadata log knows this controller by another directory id than meta.properties has: write \
-         directory.id={in_log} in meta.properties"
+        "the quorum knows this controller by another directory id than meta.properties has: write \
+         directory.id={known} in meta.properties"
     )]
     OtherDirectoryId {
-        /// The directory id that the log has for this node id.
-        in_log: DirectoryId,
+        /// The directory id that the quorum has for this node id.
+        known: DirectoryId,
     },
     /// The quorum options are inconsistent.
     #[error("invalid quorum options: {0}")]
@@ -175,12 +169,16 @@ impl Raft {
     /// # Errors
     /// [`RaftStartError`].
     pub async fn start(disk: &Disk, quorum: QuorumConfig, options: QuorumOptions) -> Result<Self, RaftStartError> {
-        let identity = LogOwner { cluster_id: quorum.cluster_id.clone(), node_id: quorum.node_id };
-        let log = LogStore::open(disk, DIRECTORY, &identity, options.segment_bytes).await?;
-        let machine = StateMachine::open(disk, DIRECTORY, options.recent_bytes, quorum.metadata_versions);
+        let owner = LogOwner { cluster_id: quorum.cluster_id.clone(), node_id: quorum.node_id };
+        let log = LogStore::open(disk, DIRECTORY, &owner, options.segment_bytes).await?;
+        let identity = IdentityFile::open(disk, quorum.dynamic.directory_id).map_err(RaftStartError::IdentityFile)?;
+        let identity = Arc::new(identity);
+        let machine =
+            StateMachine::open(disk, DIRECTORY, identity.clone(), options.recent_bytes, quorum.metadata_versions);
         let machine = machine.map_err(RaftStartError::Snapshot)?;
-        let (quorum, stores) = (Arc::new(quorum), (log.clone(), machine.applied().clone()));
+        let (quorum, stores) = (Arc::new(quorum), (log.clone(), machine.applied().clone(), identity));
         let voter = Arc::new(LocalVoter::open(disk, quorum.clone(), stores, override_voters(&log, &machine, &quorum))?);
+        voter.check_directory_id(log.memberships().pop().or_else(|| machine.first_membership()))?;
         let peers = PeerOptions {
             node_id: quorum.node_id,
             cluster_id: quorum.cluster_id.clone(),
@@ -193,18 +191,10 @@ impl Raft {
         let raft = openraft::Raft::new(quorum.node_id, Arc::new(config), peers.clone(), log.clone(), machine.clone())
             .await
             .map_err(|error| RaftStartError::Raft(error.to_string()))?;
-        let leadership = LeadershipWatch::new(raft.server_metrics(), raft.metrics(), options.contact_timeout());
+        let timeout = runtime::mutated!("leader-never-resigns", options.contact_timeout(), Duration::from_secs(3_600));
+        let leadership = LeadershipWatch::new(raft.server_metrics(), raft.metrics(), timeout);
         voter.server.get_or_init(|| raft.server_metrics());
         voter.leadership.get_or_init(|| leadership.clone());
-        let prepared = async {
-            voter.check_directory_id(log.memberships().pop().or_else(|| machine.first_membership()))?;
-            voter.begin_change().await
-        };
-        if let Err(error) = prepared.await {
-            // The startup error is more useful than a shutdown error.
-            let _ = raft.shutdown().await;
-            return Err(error);
-        }
         let reassembly = Arc::new(Lock::new(LockRank::Reassembly, Reassembly::default()));
         let (contact, change, options) = (Arc::default(), Arc::new(AsyncMutex::new(())), Arc::new(options));
         Ok(Self { raft, machine, log, voter, peers, reassembly, contact, leadership, change, quorum, options })
@@ -232,10 +222,19 @@ impl Raft {
         voters.chain(responses).collect()
     }
 
-    /// Returns whether this controller votes. It does not while it catches up after starting with an empty disk or a
-    /// changed voter set.
+    /// Returns whether this controller votes. It does not while it catches up after starting with an empty log.
     pub fn is_voting(&self) -> bool {
         self.voter.is_voting()
+    }
+
+    /// Returns the id of the quorum to which this controller belongs. Once it has one, that never changes.
+    pub fn quorum_id(&self) -> Option<TermId> {
+        self.voter.quorum_id()
+    }
+
+    /// Returns whether this controller runs in the place of a voter of another quorum.
+    pub fn displaces_voter(&self) -> bool {
+        self.voter.displaces_voter()
     }
 
     /// Returns the committed metadata that this node has applied.
@@ -464,6 +463,8 @@ fn commit_error(error: ClientWriteError<RaftTypes>, term: u64) -> CommitError {
 
 /// Makes the log and the snapshot of a static quorum list its configured voters, and returns what they stored. If the
 /// quorum has become dynamic, its static part gets the voters that it had then.
+///
+/// They differ in a log whose voters an earlier build changed at a restart, which only the `voters` file records.
 fn override_voters(log: &LogStore, machine: &StateMachine, quorum: &QuorumConfig) -> LoggedVoters {
     let stored: Vec<_> = log.memberships().into_iter().chain(machine.first_membership()).collect();
     let voters_of = |membership: &types::Membership| VoterSet(membership.voter_ids().collect());

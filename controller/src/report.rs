@@ -10,7 +10,9 @@ impl Controller {
     /// Returns why this controller does not count towards a working quorum, or `None` if it does. A rolling restart
     /// must not stop the next controller until then. In a quorum of more than three, a follower connects to the others.
     pub async fn not_ready_reason(&self) -> Option<&'static str> {
-        if !self.raft.is_voting() && !self.raft.is_member() {
+        if self.raft.displaces_voter() {
+            Some("another quorum with this cluster's id expects the controller as its voter: its log has the remedy")
+        } else if !self.raft.is_voting() && !self.raft.is_member() {
             Some("the controller is not a member of the quorum: its log has the reason")
         } else if !self.raft.is_voting() {
             Some("the controller has not caught up with the quorum yet")

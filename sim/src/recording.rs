@@ -361,7 +361,7 @@ impl Recording {
                 self.add(at, *broker, RecordedEvent::Process { state: ProcessState::Started })
             }
             // The fault and the disk changes are already recorded.
-            ClusterEvent::VotersChanged { .. } | ClusterEvent::QuorumRestored { .. } => {}
+            ClusterEvent::JoinedSecondQuorum { .. } | ClusterEvent::QuorumRestored { .. } => {}
             // The broker reports the steps of the move.
             ClusterEvent::FutureLog { .. } => {}
             ClusterEvent::Healed => self.phase(at, RunPhase::Healed),

@@ -51,6 +51,7 @@ mod quorum;
 mod refusals;
 mod selection;
 mod shared;
+mod stand_in_disks;
 
 pub use client_process::{ClientProgram, Departure, Duty, WorkloadClient};
 pub use disks::DiskSelector;
@@ -115,8 +116,8 @@ pub struct SimCluster {
     faults_started: u32,
     /// How far each node has got in a change of the inter-broker listener, once that has begun.
     listener_stages: SortedMap<i32, nodes::ListenerStage>,
-    /// The controllers that have been removed from `controller.quorum.voters`.
-    removed_voters: SortedSet<i32>,
+    /// The disks on which controllers run in place of their own.
+    stand_ins: SortedMap<i32, disk::SimDisk>,
     dynamic_quorum: dynamic_quorum::DynamicQuorum,
     lost: SortedSet<BrokerId>,
     /// The user's service, whose messages the conditions of the timeline then count.
@@ -230,11 +231,12 @@ impl SimCluster {
         if self.is_lost(id) || !self.replace_failed_directories(id) {
             return;
         }
-        if !self.has_role(id) || self.hosts[&id].running {
+        if self.hosts.get(&id).is_none_or(|host| host.running) {
             return;
         }
+        self.end_second_quorum_before_start(id);
         let (node, format) = (self.configure(id), self.format_options(id));
-        let host = self.hosts.get_mut(&id).expect("a node with a role has a host");
+        let host = self.hosts.get_mut(&id).expect("the node has a host");
         let (trigger, shutdown) = sync::shutdown();
         (host.running, host.paused, host.stop) = (true, false, Some(trigger));
         observe::emit(|| ClusterEvent::Started { broker: id });
@@ -397,16 +399,18 @@ impl SimCluster {
     /// Returns a node with the disks that its host has now.
     fn configure(&self, id: i32) -> Node {
         let (host, log_disks) = (&self.hosts[&id], self.present_log_disks(id));
+        let metadata_disk = self.stand_ins.get(&id).unwrap_or(&host.metadata_disk);
         let setup = NodeSetup {
-            voters: self.voters(),
+            voters: if self.is_standalone(id) { vec![id] } else { self.voters() },
+            is_dynamic: self.cluster.dynamic_quorum || self.is_standalone(id),
             auto_join: self.is_joining(id),
             listeners: self.listener_stages.get(&id).copied().unwrap_or_default(),
-            metadata_directory: host.metadata_disk.root(),
+            metadata_directory: metadata_disk.root(),
             log_directories: log_disks.iter().map(disk::SimDisk::root).collect(),
         };
         let config = nodes::node_config(&self.cluster, id, self.properties[&id].clone(), &setup);
         Node::new(config.expect("the scenario was validated"), |directory| {
-            let mut disks = log_disks.iter().chain([&host.metadata_disk]);
+            let mut disks = log_disks.iter().chain([metadata_disk]);
             let disk = disks.find(|disk| Path::new(&disk.root()) == directory);
             Disk::simulated(disk.expect("each directory is the root of a disk").clone())
         })

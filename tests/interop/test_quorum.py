@@ -270,22 +270,19 @@ def test_quorum_returns_after_every_controller_has_moved(nodes):
     eventually("the log has the new addresses", lambda: addresses() == expected)
 
 
-def test_standalone_controller_with_new_disk_does_not_stay_second_quorum(nodes):
+def test_standalone_controller_with_new_disk_is_ignored_as_second_quorum(nodes):
     """Its only bootstrap server is itself, as in the file that Kafka ships."""
     nodes.launch(1, "--standalone", bootstrap=[1])
     for node in 2, 3:
         nodes.launch(node, "--no-initial-controllers", **{"controller.quorum.auto.join.enable": "true"})
     nodes.await_voters(1, 2, 3)
-    nodes.stop(1)
-    nodes.launch(1, "--standalone", bootstrap=[1])
-    nodes.await_log(1, "gregor quorum remove 1")
-
     nodes.stop(1, 2, 3)
     nodes.launch(1, "--standalone", bootstrap=[1])
     nodes.await_voters(1)
     nodes.start(2, 3)
-    assert nodes.processes.pop(1).wait(60) == 1
-    nodes.await_log(1, "the metadata log has diverged")
+    for node in 1, 2, 3:
+        nodes.await_log(node, "another quorum has this cluster's id")
+    nodes.stop(1)
     nodes.await_voters(1, 2, 3)
 
 
@@ -307,7 +304,7 @@ def test_second_process_of_running_voter_and_foreign_controller_are_refused(node
         eventually("controller 8 warns again, instead of founding a quorum", lambda: warnings() > seen)
 
 
-def test_only_voter_keeps_running_when_others_found_quorum_with_its_name(nodes):
+def test_others_found_no_quorum_with_name_of_only_voter(nodes):
     nodes.launch(1, "--standalone", bootstrap=[1])
     nodes.await_voters(1)
     directories = [nodes.members()[1]["directory_id"], CLUSTER_ID, CLUSTER_ID]
@@ -315,9 +312,9 @@ def test_only_voter_keeps_running_when_others_found_quorum_with_its_name(nodes):
     initial = ",".join(f"{node}@{nodes.address(node)}:{directories[node - 1]}" for node in (1, 2, 3))
     for node in 2, 3:
         nodes.launch(node, "--initial-controllers", initial)
-    eventually("the wrong quorum has a history", lambda: nodes.members().get(2, {}).get("lag") == 0)
+    nodes.await_log(2, "a new quorum needs all of its voters")
     nodes.start(1)
-    nodes.await_log(1, "another quorum has this cluster's id")
+    eventually("the others observe", lambda: len(nodes.members(at=nodes.address(1))) == 3)
     assert nodes.voters(at=nodes.address(1)) == [1]
 
 

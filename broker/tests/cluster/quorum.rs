@@ -1,4 +1,4 @@
-//! Tests of the controller quorum on dedicated nodes: disk loss, voter changes, slow links, large metadata changes and
+//! Tests of the controller quorum on dedicated nodes: founding, disk loss, slow links, large metadata changes and
 //! mixed versions.
 
 use crate::groups;
@@ -9,6 +9,7 @@ use client::Connection;
 use collections::SortedMap;
 use controller::Controller;
 use metadata::{config::Properties, image::Image};
+use node::{FormatOptions, InitialControllers};
 use protocol::{
     error_code::ErrorCode,
     ids::BrokerId,
@@ -20,6 +21,7 @@ use protocol::{
     },
 };
 use runtime::{
+    disk::Disk,
     observe::NodeId,
     simulation::{self, CrashKind, disk, net},
     time,
@@ -28,6 +30,7 @@ use std::{
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
+use storage::directory::MetaProperties;
 
 const THREE: &[i32] = &[101, 102, 103];
 
@@ -38,6 +41,8 @@ struct QuorumCluster {
     /// The voters configured for the processes that start next.
     voters: Vec<i32>,
     configs: Vec<(&'static str, &'static str)>,
+    /// How they format an empty disk.
+    initial_controllers: Option<InitialControllers>,
     controllers: Arc<Mutex<SortedMap<i32, Weak<Controller>>>>,
     failures: Arc<Mutex<SortedMap<i32, String>>>,
     /// If set, the processes that start next keep the results of their readiness checks here.
@@ -73,6 +78,45 @@ impl QuorumCluster {
         // Let the broker write its metadata checkpoint and a lagging voter catch up.
         time::sleep(Duration::from_secs(3)).await;
         cluster
+    }
+
+    /// Starts controller 101 with `--standalone` and as the only bootstrap server. The others join it as voters.
+    async fn grow_from_standalone(others: &[i32]) -> Self {
+        let configs = vec![
+            ("controller.quorum.bootstrap.servers", "10.0.0.101:9093"),
+            ("controller.quorum.auto.join.enable", "true"),
+        ];
+        let mut cluster = Self { configs, readiness: Some(Arc::default()), ..Self::default() };
+        cluster.initial_controllers = Some(InitialControllers::Standalone);
+        cluster.restart(&[101]);
+        cluster.initial_controllers = Some(InitialControllers::Joining);
+        cluster.restart(&[others, &[1]].concat());
+        create_topic(&Cluster::connect(1).await, "orders", 1, 1, &[]).await;
+        cluster.await_convergence(&[others, &[101]].concat()).await;
+        cluster
+    }
+
+    fn disk(&mut self, id: i32) -> Disk {
+        Disk::simulated(self.node(id).1.clone())
+    }
+
+    fn lose_log(&mut self, id: i32) {
+        self.kill(&[id]);
+        self.disk(id).remove_directory("__cluster_metadata-0").unwrap();
+    }
+
+    async fn assert_never_votes(&self, id: i32) {
+        time::sleep(Duration::from_secs(30)).await;
+        assert!(!self.controllers.lock().unwrap()[&id].upgrade().unwrap().is_voting());
+    }
+
+    /// Checks that these controllers have the first metadata, and that broker 1 follows them.
+    async fn assert_intact(&self, ids: &[i32]) {
+        self.await_convergence(ids).await;
+        create_topic(&Cluster::connect(1).await, "later", 1, 1, &[]).await;
+        let image = self.await_convergence(ids).await;
+        assert!(image.topic_by_name("orders").is_some() && image.topic_by_name("later").is_some());
+        assert_eq!(*self.failures.lock().unwrap(), SortedMap::new());
     }
 
     fn node(&mut self, id: i32) -> &mut (NodeId, disk::SimDisk) {
@@ -123,8 +167,12 @@ impl QuorumCluster {
         let node = simulated_node(properties, self.voters.iter(), &[&disk]);
         let controllers = self.controllers.clone();
         let (failures, readiness) = (self.failures.clone(), self.readiness.clone());
+        let format = FormatOptions {
+            initial_controllers: self.initial_controllers.clone(),
+            ..FormatOptions::unless_formatted()
+        };
         let process = async move {
-            node.format(CLUSTER, &node::FormatOptions::unless_formatted()).await?;
+            node.format(CLUSTER, &format).await?;
             let running = node.start().await?;
             controllers.lock().unwrap().extend(running.controller().map(|controller| (id, controller)));
             check_readiness(id, &running, readiness);
@@ -195,63 +243,90 @@ async fn write_large_metadata(connection: &Connection, topics: usize) {
 }
 
 #[test]
-fn surviving_nodes_reject_quorum_that_restarted_empty_and_can_restore_it() {
+fn majority_with_empty_disks_waits_for_surviving_voter() {
     run(1, || async {
         let mut cluster = QuorumCluster::start(THREE, &[]).await;
         cluster.kill(&[103]);
         cluster.replace_disks(&[101, 102]);
         cluster.restart(&[101, 102]);
-        cluster.fails_with(1, "the metadata log has diverged").await;
-        cluster.restart(&[1, 103]);
-        cluster.fails_with(103, "controllers 101,102 are at offset").await;
-        cluster.fails_with(1, "started with empty metadata").await;
-        assert!(cluster.await_convergence(&[101, 102]).await.topic_by_name("orders").is_none());
-
-        // Follow the procedure in the error message.
-        cluster.replace_disks(&[101, 102]);
+        cluster.assert_never_votes(101).await;
         cluster.restart(&[103]);
-        time::sleep(Duration::from_secs(1)).await;
-        cluster.restart(&[101, 102, 1]);
-        assert!(cluster.await_convergence(THREE).await.topic_by_name("orders").is_some());
-        connect_to_leader(&Cluster::connect(1).await, "orders").await;
+        cluster.assert_intact(THREE).await;
     });
 }
 
 #[test]
-fn quorum_grows_and_shrinks_by_restarts_and_rejects_removal_of_majority() {
-    run(2, || async {
-        // Take a snapshot after every change, so that a snapshot contains the old voters.
-        let mut cluster =
-            QuorumCluster::start(&[101], &[("metadata.log.max.record.bytes.between.snapshots", "1")]).await;
-        cluster.voters = THREE.to_vec();
+fn standalone_founder_waits_for_its_quorum_when_its_log_is_lost() {
+    run(1, || async {
+        let mut cluster = QuorumCluster::grow_from_standalone(&[102, 103]).await;
+        cluster.kill(THREE);
+        cluster.lose_log(101);
+        cluster.restart(&[101]);
+        cluster.assert_never_votes(101).await;
         cluster.restart(&[102, 103]);
-        time::sleep(Duration::from_secs(5)).await;
-        cluster.restart(&[101, 1]);
-        assert!(cluster.await_convergence(THREE).await.topic_by_name("orders").is_some());
-        cluster.voters = vec![103];
-        cluster.restart(&[103]);
-        cluster.fails_with(103, "Remove at most 1 at a time").await;
-        for voters in [&[102, 103][..], &[103]] {
-            cluster.kill(THREE);
-            cluster.voters = voters.to_vec();
-            cluster.restart(voters);
-            assert!(cluster.await_convergence(voters).await.topic_by_name("orders").is_some());
-        }
-        create_topic(&Cluster::connect(1).await, "later", 1, 1, &[]).await;
+        cluster.assert_intact(THREE).await;
     });
 }
 
 #[test]
-fn voter_with_lost_disk_rejects_removal_of_voter_it_waits_for() {
-    run(9, || async {
-        let mut cluster = QuorumCluster::start(THREE, &[]).await;
-        cluster.kill(&[103]);
-        cluster.replace_disks(&[102]);
+fn second_quorum_is_ignored_and_not_ready_when_standalone_is_repeated() {
+    run(1, || async {
+        let mut cluster = QuorumCluster::grow_from_standalone(&[102, 103]).await;
+        cluster.kill(THREE);
+        cluster.replace_disks(&[101]);
+        cluster.initial_controllers = Some(InitialControllers::Standalone);
+        cluster.restart(&[101, 1]);
+        cluster.await_convergence(&[101]).await;
+        cluster.restart(&[102, 103]);
+        cluster.assert_intact(&[102, 103]).await;
+        cluster.await_readiness(&[101], Some("another quorum")).await;
+        cluster.await_readiness(&[102, 103, 1], None).await;
+        assert_eq!(cluster.await_convergence(&[101]).await.brokers().count(), 0);
+    });
+}
+
+#[test]
+fn one_of_two_voters_names_its_directory_id_when_that_is_corrupt_with_or_without_log() {
+    run(1, || async {
+        let mut cluster = QuorumCluster::grow_from_standalone(&[102]).await;
+        let disk = cluster.disk(102);
+        let sound = MetaProperties::read(&disk).unwrap().unwrap();
+        MetaProperties { directory_id: None, ..sound.clone() }.write(&disk).await.unwrap();
+        for _ in ["with its log", "without"] {
+            cluster.restart(&[102]);
+            cluster.fails_with(102, &format!("write directory.id={}", sound.directory_id.unwrap())).await;
+            cluster.lose_log(102);
+        }
+        sound.write(&disk).await.unwrap();
         cluster.restart(&[102]);
-        time::sleep(Duration::from_secs(2)).await;
-        cluster.voters = vec![101, 102];
-        cluster.restart(&[101, 102]);
-        cluster.fails_with(102, "has not caught up with the voters 101,102,103").await;
+        cluster.assert_intact(&[101, 102]).await;
+    });
+}
+
+#[test]
+fn static_voter_refuses_to_start_with_other_voters() {
+    run(2, || async {
+        let mut cluster = QuorumCluster::start(THREE, &[]).await;
+        for voters in [&[103][..], &[102, 103], &[101, 102, 103, 104]] {
+            cluster.voters = voters.to_vec();
+            cluster.restart(&[103]);
+            cluster.fails_with(103, "but the quorum has 101,102,103").await;
+        }
+    });
+}
+
+#[test]
+fn controller_starts_when_earlier_build_changed_voters_and_wrote_no_identity() {
+    run(2, || async {
+        let mut cluster = QuorumCluster::start(&[101, 102], &[]).await;
+        cluster.kill(&[101, 102]);
+        let disk = cluster.disk(101);
+        disk.write_atomically("__cluster_metadata-0/voters", b"voters=101\nstage=voting\n").await.unwrap();
+        disk.remove_file(controller::IDENTITY_FILE).unwrap();
+        cluster.voters = vec![101];
+        cluster.restart(&[101]);
+        cluster.assert_intact(&[101]).await;
+        assert!(disk.exists(controller::IDENTITY_FILE));
     });
 }
 

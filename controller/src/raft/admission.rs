@@ -1,5 +1,8 @@
-//! Pure. Voter recovery: decides when a controller may vote after its disk was emptied or `controller.quorum.voters`
-//! changed.
+//! Pure. Founding and voter recovery: decides what a controller with an empty metadata log does.
+//!
+//! **A quorum is founded only if every one of its voters says that it has never belonged to one.** Silence is no
+//! consent, however long it lasts, so one directory that remembers the quorum prevents a second one. Redpanda's seed
+//! servers and Consul's `bootstrap_expect` work in the same way; in Kafka, any majority of empty voters starts anew.
 //!
 //! Raft is safe only if every voter retains its vote and its log, and all voters agree on the voter set. A voter that
 //! cannot guarantee this first queries the other voters for their terms and log ends. Until its own log has caught up,
@@ -8,7 +11,7 @@
 //! motivation of KIP-853.
 //!
 //! A dynamic quorum needs the same protocol, because `format --initial-controllers` gives an empty disk the directory id
-//! of the old one. It also keeps such a controller from founding a second cluster.
+//! of the old one.
 
 use super::{
     members::{Members, ReplicaKey},
@@ -16,7 +19,7 @@ use super::{
 };
 use collections::{SortedMap, SortedSet};
 use metadata::{image::MetadataHistory, record::FeatureRange};
-use protocol::ids::{BrokerId, DirectoryId};
+use protocol::ids::{BrokerId, DirectoryId, TermId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -29,12 +32,6 @@ impl VoterSet {
     /// Returns the number of voters needed to commit an entry.
     pub fn majority(&self) -> usize {
         self.0.len() / 2 + 1
-    }
-
-    /// Returns whether the voter set can safely change to `next`. The removed voters must not be a majority, so that
-    /// they cannot hold the only copies of a committed entry or form a second quorum.
-    pub fn can_change_to(&self, next: &Self) -> bool {
-        self.0.difference(&next.0).count() < self.majority()
     }
 }
 
@@ -57,7 +54,7 @@ pub struct VoterStatus {
     pub is_voting: bool,
     /// Whether the sender knows that the quorum has had a leader.
     pub has_history: bool,
-    /// The history of the metadata that the sender has applied.
+    /// The history of the metadata that the sender has applied. It has the quorum id even if the log is lost.
     pub history: MetadataHistory,
     /// The range of `metadata.version` levels that the sender supports.
     pub metadata_versions: FeatureRange,
@@ -109,6 +106,11 @@ impl VoterStatus {
         self.view.members.as_ref()
     }
 
+    /// Returns whether the sender may yet found a quorum without the consent of anyone else.
+    pub fn may_found_alone(&self) -> bool {
+        self.history.quorum_id().is_none() && self.voters.0.iter().eq([&self.node_id])
+    }
+
     fn initial_voters(&self) -> Option<&Members> {
         self.view.initial_voters.as_ref()
     }
@@ -158,24 +160,42 @@ impl Participation {
 /// The next step of a controller in [`Participation::Discovering`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdmissionDecision {
-    /// The cluster is new: a majority of the voters is empty, and no responding voter knows of an earlier leader.
-    Bootstrap,
+    /// The cluster is new: all voters agree on who they are, and no controller knows of an earlier leader.
+    Found,
     /// Catch up to this term and log end, an upper bound on any vote or entry that the controller may have
     /// acknowledged.
     CatchUp(RaftProgress),
     /// Query again: these voters have not responded or are configured with a different voter set. There are none if no
-    /// dynamic quorum has been found.
+    /// voter is known that could have the log.
     WaitFor(VoterSet),
+    /// Query again: the responses come from several quorums, and nothing says which one is meant.
+    Ambiguous,
 }
 
 /// Chooses the next step from this controller's status and the latest status of each other controller.
 #[instrumentation::mutate]
 pub fn admit(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
-    match (own.is_dynamic(), own.has_history || others.values().any(|other| other.has_history)) {
-        (false, _) => admit_to_static(own, others),
-        (true, false) => admit_to_new(own, others),
-        (true, true) => admit_to_dynamic(own, others),
+    if quorum_ids(own, others).len() > 1 {
+        AdmissionDecision::Ambiguous
+    } else if !is_founded(own, others) {
+        admit_to_new(own, others)
+    } else if own.is_dynamic() {
+        admit_to_dynamic(own, others)
+    } else {
+        admit_to_static(own, others)
     }
+}
+
+/// Returns whether any of the controllers knows that a quorum exists.
+#[instrumentation::mutate]
+pub fn is_founded(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> bool {
+    others.values().chain([own]).any(|status| status.has_history)
+}
+
+/// Returns the quorums to which the controllers belong.
+#[instrumentation::mutate]
+pub fn quorum_ids(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> SortedSet<TermId> {
+    others.values().chain([own]).filter_map(|status| status.history.quorum_id()).collect()
 }
 
 /// Returns the members of a dynamic quorum in the most complete of the logs.
@@ -185,27 +205,31 @@ pub fn newest_members<'a>(own: &'a VoterStatus, others: &'a SortedMap<BrokerId, 
     logs.max_by_key(|status| status.progress.last)?.members()
 }
 
-/// A majority of the initial voters founds a dynamic quorum. If the controllers were formatted with different lists, such
-/// as with `--standalone` twice, the one with the lowest id prevails and the others observe.
+/// The voters must have the same `controller.quorum.voters`, or the same `--initial-controllers`. Of founders that meet
+/// with different lists, such as with `--standalone` twice, the one with the lowest id prevails and the others observe.
 #[instrumentation::mutate]
 fn admit_to_new(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
-    let Some(initial) = own.initial_voters() else { return AdmissionDecision::WaitFor(VoterSet::default()) };
-    let agrees =
-        |id: &BrokerId| *id == own.node_id || others.get(id).and_then(VoterStatus::initial_voters) == Some(initial);
-    let founders = others.range(..own.node_id).filter(|(_, other)| other.initial_voters().is_some());
-    let rivals: SortedSet<BrokerId> = founders.map(|(id, _)| *id).filter(|id| !agrees(id)).collect();
-    let voters = initial.voters();
-    if rivals.is_empty() && voters.0.iter().filter(|id| agrees(id)).count() >= voters.majority() {
-        return AdmissionDecision::Bootstrap;
+    if own.is_dynamic() && own.initial_voters().is_none() {
+        return AdmissionDecision::WaitFor(VoterSet::default());
     }
-    AdmissionDecision::WaitFor(VoterSet(voters.0.into_iter().filter(|id| !agrees(id)).chain(rivals).collect()))
+    let agrees = |other: &VoterStatus| other.voters == own.voters && other.initial_voters() == own.initial_voters();
+    let consents = |id: &BrokerId| {
+        let other = others.get(id);
+        instrumentation::mutated!("silent-voter-consents", other.is_some_and(agrees), other.is_none_or(agrees))
+    };
+    let founders = others.range(..own.node_id).filter(|(_, other)| other.initial_voters().is_some());
+    let asked = own.voters.0.iter().chain(founders.map(|(id, _)| id));
+    let missing = VoterSet(asked.copied().filter(|id| *id != own.node_id && !consents(id)).collect());
+    if missing.0.is_empty() { AdmissionDecision::Found } else { AdmissionDecision::WaitFor(missing) }
 }
 
 /// The witnesses are a majority of the newest voters. They then intersect every majority of the next and the previous
 /// voters too, so no change that they do not know can be committed.
 #[instrumentation::mutate]
 fn admit_to_dynamic(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
-    let Some(members) = newest_members(own, others) else { return AdmissionDecision::WaitFor(VoterSet::default()) };
+    // The log of a standalone founder begins with it as the only voter, whoever has joined since.
+    let members = newest_members(own, others).filter(|members| members.voter_keys().any(|key| key != own.key()));
+    let Some(members) = members else { return AdmissionDecision::WaitFor(VoterSet::default()) };
     let has_responded = |key: &ReplicaKey| *key == own.key() || others.get(&key.id).is_some_and(|it| it.key() == *key);
     let missing: SortedSet<BrokerId> =
         members.voter_keys().filter(|key| !has_responded(key)).map(|key| key.id).collect();
@@ -213,24 +237,26 @@ fn admit_to_dynamic(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>
     if witnesses.count() < members.voters().majority() && !missing.is_empty() {
         return AdmissionDecision::WaitFor(VoterSet(missing));
     }
-    AdmissionDecision::CatchUp(upper_bound(own, others.values()))
+    catch_up_with(own, others.values())
 }
 
+/// To catch up with logs that are all lost would be to found the quorum again.
 #[instrumentation::mutate]
-fn upper_bound<'a>(own: &VoterStatus, others: impl Iterator<Item = &'a VoterStatus>) -> RaftProgress {
-    others.fold(own.progress, |floor, other| RaftProgress {
+fn catch_up_with<'a>(own: &VoterStatus, others: impl Iterator<Item = &'a VoterStatus>) -> AdmissionDecision {
+    let floor = others.fold(own.progress, |floor, other| RaftProgress {
         term: floor.term.max(other.progress.term),
         last: floor.last.max(other.progress.last),
-    })
+    });
+    if floor.has_history() {
+        AdmissionDecision::CatchUp(floor)
+    } else {
+        AdmissionDecision::WaitFor(VoterSet::default())
+    }
 }
 
 #[instrumentation::mutate]
 fn admit_to_static(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     let agreeing: Vec<&VoterStatus> = others.values().filter(|other| other.voters == own.voters).collect();
-    let is_new = !own.has_history && others.values().all(|other| !other.has_history);
-    if is_new && agreeing.len() + 1 >= own.voters.majority() {
-        return AdmissionDecision::Bootstrap;
-    }
     let has_responded = |id: &BrokerId| *id == own.node_id || agreeing.iter().any(|other| other.node_id == *id);
     let missing: SortedSet<BrokerId> = own.voters.0.iter().copied().filter(|id| !has_responded(id)).collect();
     // A set of this size intersects every majority. If all voters responded and too few have state, the best log among
@@ -239,7 +265,7 @@ fn admit_to_static(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>)
     if agreeing.iter().filter(|other| other.is_voting).count() < witnesses && !missing.is_empty() {
         return AdmissionDecision::WaitFor(VoterSet(missing));
     }
-    AdmissionDecision::CatchUp(upper_bound(own, agreeing.into_iter()))
+    catch_up_with(own, agreeing.into_iter())
 }
 
 #[cfg(test)]
@@ -280,10 +306,12 @@ mod tests {
     const THREE: &[i32] = &[1, 2, 3];
 
     #[test]
-    fn empty_majority_bootstraps_unless_any_voter_has_history() {
-        assert_eq!(admit_first(&[1], &[]), AdmissionDecision::Bootstrap);
+    fn quorum_is_founded_only_when_all_voters_are_new() {
+        assert_eq!(admit_first(&[1], &[]), AdmissionDecision::Found);
         assert_eq!(admit_first(THREE, &[]), AdmissionDecision::WaitFor(set(&[2, 3])));
-        assert_eq!(admit_first(THREE, &[empty(2, THREE)]), AdmissionDecision::Bootstrap);
+        assert_eq!(admit_first(THREE, &[empty(2, THREE)]), AdmissionDecision::WaitFor(set(&[3])));
+        assert_eq!(admit_first(THREE, &[empty(2, THREE), empty(3, &[2, 3])]), AdmissionDecision::WaitFor(set(&[3])));
+        assert_eq!(admit_first(THREE, &[empty(2, THREE), empty(3, THREE)]), AdmissionDecision::Found);
         assert_eq!(admit_first(THREE, &[empty(2, THREE), voter(3, &[3], 2, 9)]), AdmissionDecision::WaitFor(set(&[3])));
         let survivor = voter(3, THREE, 2, 9);
         assert_eq!(
@@ -304,14 +332,33 @@ mod tests {
     }
 
     #[test]
-    fn voter_set_change_cannot_remove_majority() {
-        assert!(set(&[1]).can_change_to(&set(THREE)) && set(&[1, 2]).can_change_to(&set(&[1])));
-        assert!(set(THREE).can_change_to(&set(&[1, 2, 4])));
-        assert!(!set(THREE).can_change_to(&set(&[1])) && !set(THREE).can_change_to(&set(&[1, 4, 5])));
+    fn quorum_does_not_start_again_when_all_logs_are_lost() {
+        let lost = |status| VoterStatus { has_history: true, ..status };
+        let waits = AdmissionDecision::WaitFor(set(&[]));
+        assert_eq!(admit_among(lost(empty(1, &[1])), &[]), waits);
+        assert_eq!(admit_among(lost(formatted(key(1), &[1])), &[]), waits);
+        assert_eq!(admit_first(THREE, &[empty(2, THREE), lost(empty(3, THREE))]), waits);
     }
 
     #[test]
-    fn voter_with_history_does_not_bootstrap_when_others_are_empty() {
+    fn standalone_founder_does_not_vouch_for_itself_when_it_has_copied_start_of_log() {
+        let own = VoterStatus { is_voting: false, ..member(1, &[1], 3) };
+        assert_eq!(admit_among(own, &[]), AdmissionDecision::WaitFor(set(&[])));
+    }
+
+    #[test]
+    fn new_controller_waits_when_it_finds_two_quorums() {
+        let of = |quorum, id| VoterStatus {
+            history: MetadataHistory::default().or_of_quorum(Some(TermId(quorum))),
+            ..member(id, &[id], 9)
+        };
+        assert_eq!(admit_among(formatted(key(3), &[]), &[of(7, 1), of(8, 2)]), AdmissionDecision::Ambiguous);
+        assert!(formatted(key(1), &[1]).may_found_alone());
+        assert!(!of(7, 1).may_found_alone() && !empty(1, THREE).may_found_alone());
+    }
+
+    #[test]
+    fn voter_with_history_does_not_found_quorum_when_others_are_empty() {
         let others = SortedMap::from([(BrokerId(2), empty(2, THREE))]);
         assert_eq!(admit(&voter(1, THREE, 2, 9), &others), AdmissionDecision::WaitFor(set(&[3])));
     }
@@ -321,7 +368,7 @@ mod tests {
         let initial_voters = (!initial.is_empty()).then(|| voters(initial));
         let view =
             QuorumView { directory_id: key.directory_id, is_dynamic: true, initial_voters, ..QuorumView::default() };
-        VoterStatus { view, ..empty(key.id.0, &[]) }
+        VoterStatus { view, ..empty(key.id.0, initial) }
     }
 
     fn member(id: i32, ids: &[i32], index: u64) -> VoterStatus {
@@ -334,14 +381,17 @@ mod tests {
     }
 
     #[test]
-    fn only_majority_with_same_initial_voters_founds_dynamic_quorum() {
+    fn only_all_of_same_initial_voters_found_dynamic_quorum() {
         let founder = |id, initial| formatted(key(id), initial);
-        assert_eq!(admit_among(founder(1, &[1]), &[founder(2, &[])]), AdmissionDecision::Bootstrap);
+        assert_eq!(admit_among(founder(1, &[1]), &[founder(2, &[])]), AdmissionDecision::Found);
         assert_eq!(admit_among(founder(2, &[]), &[founder(1, &[1])]), AdmissionDecision::WaitFor(set(&[])));
         assert_eq!(admit_among(founder(1, THREE), &[founder(2, &[])]), AdmissionDecision::WaitFor(set(&[2, 3])));
-        assert_eq!(admit_among(founder(1, THREE), &[founder(3, THREE)]), AdmissionDecision::Bootstrap);
-        assert_eq!(admit_among(founder(1, &[1]), &[founder(2, &[2])]), AdmissionDecision::Bootstrap);
+        assert_eq!(admit_among(founder(1, THREE), &[founder(3, THREE)]), AdmissionDecision::WaitFor(set(&[2])));
+        assert_eq!(admit_among(founder(1, &[1]), &[founder(2, &[2])]), AdmissionDecision::Found);
         assert_eq!(admit_among(founder(2, &[2]), &[founder(1, &[1])]), AdmissionDecision::WaitFor(set(&[1])));
+        let with = |second| admit_among(founder(1, THREE), &[second, founder(3, THREE)]);
+        assert_eq!(with(founder(2, THREE)), AdmissionDecision::Found);
+        assert_eq!(with(empty(2, THREE)), AdmissionDecision::WaitFor(set(&[2])));
     }
 
     #[test]

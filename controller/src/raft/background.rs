@@ -1,7 +1,7 @@
 //! Raft background tasks: joining the quorum, size-based snapshots, divergence checks, and shutdown on failure.
 
 use super::{
-    Raft,
+    DIRECTORY, IDENTITY_FILE, Raft,
     admission::{self, AdmissionDecision, Participation, RaftProgress, VoterSet, VoterStatus},
     types::{RaftNodes, Vote},
     voter::VoterStage,
@@ -20,13 +20,6 @@ use std::{error::Error, time::Duration};
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between warnings that the controller is not yet a voter.
 pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How long a new cluster waits for an unresponsive voter, which may be starting with the metadata of an existing
-/// cluster.
-const LATE_VOTER_WAIT: Duration = Duration::from_secs(1);
-
-/// The same for a standalone controller, for which no other initial voter vouches.
-const LATE_BOOTSTRAP_SERVER_WAIT: Duration = Duration::from_secs(10);
 /// The pause after another controller has refused this one. Each attempt adds a line to that controller's log.
 pub(super) const REFUSAL_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -71,7 +64,7 @@ impl Raft {
         }
         self.wait_until_voter().await;
         emit(|| ControllerEvent::Voting);
-        self.initialize().await
+        self.found().await
     }
 
     /// Exchanges statuses with the peers at startup and in each new term. Histories can diverge at a term change, even
@@ -91,28 +84,33 @@ impl Raft {
     /// Polls the other voters until the catch-up target is known. Returns `None` for a new cluster.
     async fn discover(&self) -> Result<Option<RaftProgress>, BackgroundError> {
         let (mut others, mut warned_at) = (SortedMap::new(), time::now());
-        let (mut majority_since, mut is_stored, mut is_refused) = (None, false, false);
+        let (mut is_stored, mut was_refused) = (false, false);
         loop {
             let (all_responded, refusal) = self.poll_others(&mut others).await;
             // A controller that has refused this one and is now restarting may still have a quorum.
-            is_refused = refusal.is_some() || (is_refused && !all_responded);
+            was_refused = refusal.is_some() || (was_refused && !all_responded);
             let own = self.voter.status();
             let is_same_quorum = |other: &VoterStatus| own.is_dynamic() || other.voters == own.voters;
-            // This controller may have been a voter and lost its log. No voter may be removed until it has caught up.
+            // A controller that has met the quorum founds none, even if it restarts while the others are away.
             if !is_stored && !own.has_history && others.values().any(|other| is_same_quorum(other) && other.has_history)
             {
                 self.voter.store(VoterStage::CatchingUp).await?;
                 is_stored = true;
             }
             let obstacle = match admission::admit(&own, &others) {
-                AdmissionDecision::Bootstrap => {
-                    let wait = self.wait_before_bootstrap(all_responded, is_refused);
-                    if majority_since.get_or_insert_with(time::now).elapsed() >= wait {
-                        return Ok(None);
-                    }
-                    "a bootstrap server does not respond, and may have a quorum already".to_owned()
+                AdmissionDecision::Found if was_refused && own.may_found_alone() => {
+                    "a bootstrap server that has refused it does not respond, and may have a quorum already".to_owned()
                 }
-                AdmissionDecision::CatchUp(floor) => return Ok(Some(floor)),
+                AdmissionDecision::Found => return Ok(None),
+                AdmissionDecision::CatchUp(floor) => {
+                    self.voter.identity.record(admission::quorum_ids(&own, &others).first().copied()).await?;
+                    return Ok(Some(floor));
+                }
+                AdmissionDecision::Ambiguous => {
+                    others.clear();
+                    self.voter.forget_caller();
+                    "it has found several quorums with this cluster's id: stop all but one".to_owned()
+                }
                 AdmissionDecision::WaitFor(missing) => obstacle(&own, &others, &missing),
             };
             let pause = if refusal.is_some() { REFUSAL_BACKOFF } else { POLL_INTERVAL };
@@ -121,18 +119,6 @@ impl Raft {
                 tracing::warn!("controller is not voting yet, because {}", refusal.unwrap_or(obstacle));
             }
             time::sleep(pause).await;
-        }
-    }
-
-    /// A standalone controller may be a voter that has lost its disk and was formatted again. The other voters need not
-    /// be among its bootstrap servers, so it always gives them the time to call.
-    fn wait_before_bootstrap(&self, all_responded: bool, is_refused: bool) -> Duration {
-        let is_standalone = self.quorum.dynamic.initial_voters.len() == 1;
-        match (is_standalone, all_responded) {
-            (false, true) => Duration::ZERO,
-            (false, false) | (true, true) => LATE_VOTER_WAIT,
-            (true, false) if is_refused => Duration::MAX,
-            (true, false) => LATE_BOOTSTRAP_SERVER_WAIT,
         }
     }
 
@@ -196,21 +182,18 @@ impl Raft {
         Ok(())
     }
 
-    /// Writes the first voters as the first entry of an empty log. Each of them may do so, because the entry is
-    /// identical. The start is staggered by node id, so that the controllers do not all start an election at once.
-    async fn initialize(&self) -> Result<(), BackgroundError> {
+    /// Writes the first voters as the first entry of a log that is still empty, if this controller has the lowest id
+    /// among them. The others wait for it to ask for their votes.
+    async fn found(&self) -> Result<(), BackgroundError> {
         let first = self.quorum.first_members();
-        if !first.has_voter(self.quorum.key()) {
+        if first.voters().0.first() != Some(&self.quorum.node_id) || self.log.progress() != RaftProgress::default() {
             return Ok(());
         }
-        let rank = first.nodes.range(..self.quorum.node_id).count();
-        time::sleep(self.options.election_timeout_max * 2 * u32::try_from(rank).unwrap_or(u32::MAX)).await;
-        if self.raft.is_initialized().await? {
-            return Ok(());
-        }
+        tracing::info!(voters = %first.voters(), "controller founds a new quorum");
+        emit(|| ControllerEvent::Founded);
         let nodes: RaftNodes = first.to_membership().nodes().map(|(id, node)| (*id, node.clone())).collect();
         match self.raft.initialize(nodes).await {
-            // `NotAllowed` means that another controller initialized the quorum first.
+            // `NotAllowed` means that a candidate has the entry from an earlier attempt.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -235,29 +218,33 @@ impl Raft {
 
 /// Says why a controller waits for the `missing` ones, and what an operator can do.
 fn obstacle(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>, missing: &VoterSet) -> String {
-    if !own.is_dynamic() {
-        return format!(
-            "its metadata log is empty or its voters changed: start controllers {missing} with the same \
-             controller.quorum.voters, using an empty directory if theirs is lost"
-        );
-    }
-    match admission::newest_members(own, others) {
-        Some(members) => {
+    let setting = if own.is_dynamic() { "--initial-controllers" } else { "controller.quorum.voters" };
+    match (admission::is_founded(own, others), missing.0.is_empty(), admission::newest_members(own, others)) {
+        (false, true, _) => "it has found no quorum: check controller.quorum.bootstrap.servers. For a new cluster, \
+             format the first controller with --standalone, or all with --initial-controllers"
+            .to_owned(),
+        (false, false, _) => {
+            format!("a new quorum needs all of its voters: start controllers {missing} with the same {setting}")
+        }
+        (true, _, None) if own.is_dynamic() && others.values().any(|it| it.is_voting && !it.is_dynamic()) => {
+            "the quorum is static: run `gregor quorum upgrade`".to_owned()
+        }
+        (true, true, _) => format!(
+            "its metadata log is lost, and it has found no voter that has one: start the other controllers, or restore \
+             {DIRECTORY} from a backup. To give up all metadata, delete {DIRECTORY} and {IDENTITY_FILE} on every \
+             controller"
+        ),
+        (true, false, None) => format!(
+            "its metadata log is empty: start controllers {missing} with the same {setting}, using an empty directory \
+             if theirs is lost"
+        ),
+        (true, false, Some(members)) => {
             let keys = members.voter_keys().filter(|key| missing.0.contains(&key.id)).map(|key| key.to_string());
             format!(
                 "too few voters respond: start controller {}. If their disks are lost, format them with these ids in \
                  --initial-controllers",
                 keys.collect::<Vec<_>>().join(", and ")
             )
-        }
-        None if others.values().any(|other| other.has_history && !other.is_dynamic()) => {
-            "the quorum is static: run `gregor quorum upgrade`".to_owned()
-        }
-        None if missing.0.is_empty() => "it has found no quorum: check controller.quorum.bootstrap.servers. For a new \
-             cluster, format the first controller with --standalone, or all with --initial-controllers"
-            .to_owned(),
-        None => {
-            format!("the cluster is new: start controllers {missing}, formatted with the same --initial-controllers")
         }
     }
 }

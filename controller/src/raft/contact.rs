@@ -71,7 +71,11 @@ impl Raft {
             let is_elected = self.raft.server_metrics().borrow().state == ServerState::Leader;
             let is_cut_off = is_elected && !self.leadership().current().is_leader && !self.reaches_majority(0).await;
             if std::mem::replace(&mut was_cut_off, is_cut_off) != is_cut_off {
-                self.raft.runtime_config().heartbeat(!is_cut_off);
+                self.raft.runtime_config().heartbeat(runtime::mutated!(
+                    "re-elected-leader-is-silent",
+                    !is_cut_off,
+                    false
+                ));
             }
         }
     }

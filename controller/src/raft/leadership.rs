@@ -1,9 +1,11 @@
 //! Who leads the quorum. Every response, metric and decision that depends on it takes it from here.
 //!
-//! A controller leads while Raft has elected it and a majority has acknowledged it within the quorum timeout (KIP-595,
-//! `LeaderState.timeUntilCheckQuorumExpires`). openraft keeps a leader without a majority in its role, although the
-//! others may have elected another one. Such a controller names no leader, and leads again if the majority returns
-//! before that election.
+//! A controller leads a term while Raft has elected it, it has applied an entry of that term and so all committed
+//! metadata (Ongaro, "Consensus: Bridging Theory and Practice", section 6.4), and a majority has acknowledged it within
+//! the quorum timeout (KIP-595, `LeaderState.timeUntilCheckQuorumExpires`).
+//!
+//! openraft keeps a leader without a majority in its role, although the others may have elected another one. Such a
+//! controller names no leader, and leads again if the majority returns before that election.
 
 use super::types::RaftTypes;
 use openraft::{RaftMetrics, ServerState, metrics::RaftServerMetrics, vote::RaftLeaderId};
@@ -21,7 +23,7 @@ pub struct Leadership {
     pub term: u64,
     /// The leader of that term, if known. A follower does not know whether the leader still has a majority.
     pub leader: Option<BrokerId>,
-    /// Whether this controller is the leader, and has a majority.
+    /// Whether this controller leads. The metadata of any other one may be arbitrarily old.
     pub is_leader: bool,
 }
 
@@ -31,7 +33,7 @@ enum NextChange {
     None,
     /// The majority's last acknowledgement expires at this time.
     Expiry(Instant),
-    /// A majority acknowledges this controller.
+    /// A majority acknowledges this controller, or it applies the first entry of its term.
     Acknowledgement,
 }
 
@@ -39,7 +41,7 @@ enum NextChange {
 #[derive(Clone)]
 pub struct LeadershipWatch {
     server: watch::Receiver<RaftServerMetrics<RaftTypes>>,
-    /// These change with every acknowledgement, so only a leader without a majority waits for them.
+    /// These change with every acknowledgement, so only an elected controller that does not lead waits for them.
     metrics: watch::Receiver<RaftMetrics<RaftTypes>>,
     quorum_timeout: Duration,
     seen: Leadership,
@@ -87,15 +89,17 @@ impl LeadershipWatch {
 
     /// Reads the clock each time, so that a process that was paused does not lead until its timers have fired.
     fn read(&mut self) -> (Leadership, NextChange) {
-        let (acked_vote, acked_at) = {
+        let (acked_vote, acked_at, applied) = {
             let metrics = self.metrics.borrow_and_update();
-            (metrics.vote, metrics.last_quorum_acked)
+            (metrics.vote, metrics.last_quorum_acked, metrics.last_applied)
         };
         let server = self.server.borrow_and_update();
         let acked_at = acked_at.filter(|_| acked_vote == server.vote);
         let expiry = acked_at.map(|at| at.into_inner() + self.quorum_timeout).filter(|at| time::now() < *at);
         let (is_leader, next) = if server.state != ServerState::Leader {
             (false, NextChange::None)
+        } else if applied.is_none_or(|applied| applied.committed_leader_id().term != server.vote.leader_id.term()) {
+            (false, NextChange::Acknowledgement)
         } else if server.membership_config.voter_ids().eq([server.id]) {
             (true, NextChange::None)
         } else {

@@ -13,6 +13,7 @@ use super::{
     types::{EncodedBytes, RaftTypes, Snapshot, SnapshotMeta, Vote},
     voter::{LocalVoter, PeerMismatch},
 };
+use crate::event::ControllerEvent;
 use bytes::Bytes;
 use connection::{ClientError, Connection, ConnectionOptions};
 use openraft::{
@@ -30,6 +31,7 @@ use protocol::{
     internal::{RaftMessageType, RaftRequest, RaftResponse},
 };
 use runtime::{
+    observe::emit,
     rand,
     sync::{Lock, LockRank, Notify},
     task,
@@ -144,7 +146,7 @@ impl Link {
     /// Like [`Self::connect`], at one address.
     ///
     /// # Errors
-    /// The peer does not respond there.
+    /// The peer does not respond there, or belongs to another quorum.
     pub async fn connect_at(&self, address: &str) -> Result<(Connection, VoterStatus), CallError> {
         // Responses are small: a vote or a log match position.
         let connection = Connection::connect(address, self.connection_options(1 << 20)).await?;
@@ -152,6 +154,7 @@ impl Link {
         let own = encode(&self.voter.status())?;
         let status: VoterStatus =
             postcard::from_bytes(&self.send(&connection, RaftMessageType::Status, own, timeout).await?)?;
+        self.voter.check_quorum(&status)?;
         if self.expected_key().is_some_and(|key| key != status.key()) {
             return Err(CallError::OtherDirectory(status.key().directory_id));
         }
@@ -161,6 +164,10 @@ impl Link {
     async fn open(&self) -> Result<Connection, CallError> {
         let (connection, status) = self.connect().await?;
         self.voter.check_peer(&status)?;
+        // The check must hold for as long as the connection is open.
+        if status.may_found_alone() {
+            return Err(PeerMismatch::Quorum.into());
+        }
         Ok(connection)
     }
 
@@ -399,6 +406,10 @@ impl RaftNetworkV2<RaftTypes> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
         let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
+        let leadership = link.voter.leadership.get().map(|leadership| leadership.clone().current());
+        if let Some(followed) = leadership.filter(|leadership| leadership.leader.is_some()) {
+            emit(|| ControllerEvent::LeaderTimedOut { term: followed.term });
+        }
         // An election starts only after a successful pre-vote.
         if !matches!(link.voter.log.backoff(), (backoff, now) if backoff.allows_election(now)) {
             return Err(CallError::BackingOff.into());

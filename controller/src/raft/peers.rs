@@ -43,7 +43,8 @@ impl Peers {
         Link::new(target, self.options.clone(), self.voter.clone())
     }
 
-    /// Returns the status of every other one of `members` that responds, including those that mismatch this one.
+    /// Returns the status of every other one of `members` that responds and is of no other quorum, even if its voters
+    /// or its history mismatch.
     pub async fn statuses(&self, members: &Members) -> SortedMap<BrokerId, VoterStatus> {
         let others = members.nodes.iter().filter(|(id, _)| **id != self.options.node_id);
         let statuses = join_all(others.map(|(id, member)| async {

@@ -180,14 +180,12 @@ impl Raft {
             if !self.leadership().current().is_leader {
                 return Err(VoterChangeError::NotLeader);
             }
-            if self.has_caught_up() {
-                let (members, committed) = (self.members(), self.voter.committed_members());
-                if members.is_dynamic() && members == committed {
-                    return Ok(members);
-                }
-                if !members.is_dynamic() && !self.applied().image().features.has_dynamic_quorum() {
-                    return Err(VoterChangeError::Static);
-                }
+            let (members, committed) = (self.members(), self.voter.committed_members());
+            if members.is_dynamic() && members == committed {
+                return Ok(members);
+            }
+            if !members.is_dynamic() && !self.applied().image().features.has_dynamic_quorum() {
+                return Err(VoterChangeError::Static);
             }
             time::sleep(POLL_INTERVAL).await;
         }

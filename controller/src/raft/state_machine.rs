@@ -8,6 +8,7 @@
 use super::{
     admission::VoterSet,
     applied::AppliedMetadata,
+    identity::IdentityFile,
     log_store::frames::{self, FileTail},
     members::Members,
     types::{self, ApplyResult, LogId, Membership, MetadataBatch, RaftTypes, Snapshot, SnapshotMeta, StoredMembership},
@@ -41,6 +42,7 @@ struct Shared {
     applied: AppliedMetadata,
     position: Lock<AppliedPosition>,
     snapshots: SnapshotFile,
+    identity: Arc<IdentityFile>,
     /// The bytes of records retained for fetching brokers after a snapshot covers them.
     recent_bytes_max: usize,
     metadata_versions: FeatureRange,
@@ -118,6 +120,7 @@ impl StateMachine {
     pub fn open(
         disk: &Disk,
         directory: &str,
+        identity: Arc<IdentityFile>,
         recent_bytes_max: usize,
         metadata_versions: FeatureRange,
     ) -> io::Result<Self> {
@@ -134,6 +137,7 @@ impl StateMachine {
             applied: AppliedMetadata::default(),
             position,
             snapshots,
+            identity,
             recent_bytes_max,
             metadata_versions,
         })))
@@ -170,7 +174,7 @@ impl StateMachine {
     }
 
     /// Applies a batch that was generated in `batch.term` and appended in `term`. Skips it if it is stale.
-    fn apply_batch(&self, term: u64, batch: &MetadataBatch) -> io::Result<ApplyResult> {
+    async fn apply_batch(&self, term: u64, batch: &MetadataBatch) -> io::Result<ApplyResult> {
         let mut image = self.0.applied.image();
         let first = image.offset();
         if batch.term != term || batch.first != first {
@@ -185,6 +189,7 @@ impl StateMachine {
             delta::apply(&mut image, offset, &record);
             records.push((offset, Arc::new(record)));
         }
+        self.0.identity.record(image.quorum_id()).await?;
         self.0.applied.advance(image, batch.records.iter().map(|encoded| encoded.0.clone()));
         self.0.position.lock().bytes_since_snapshot += batch.size();
         for (offset, record) in records {
@@ -220,7 +225,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
                 assert_eq!(entry.log_id.index, next, "entries are applied in order, each once; the last was {last:?}");
             }
             let outcome = match &entry.payload {
-                EntryPayload::Normal(batch) => self.apply_batch(entry.log_id.committed_leader_id().term, batch)?,
+                EntryPayload::Normal(batch) => self.apply_batch(entry.log_id.committed_leader_id().term, batch).await?,
                 EntryPayload::Blank | EntryPayload::Membership(_) => ApplyResult::Applied(self.0.applied.end()),
             };
             let membership =
@@ -257,6 +262,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         let bytes = snapshot.clone();
         let image = task::blocking(move || Image::decode(&bytes)).await?.map_err(io::Error::other)?;
         self.check_supported(image.features.metadata_version())?;
+        self.0.identity.record(image.quorum_id()).await?;
         self.0.snapshots.write(meta, &snapshot).await?;
         self.0.applied.replace(image.clone());
         {

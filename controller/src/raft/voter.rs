@@ -1,24 +1,26 @@
 //! The local voter state: this controller's status, peer compatibility checks, and the file that records whether it has
 //! caught up.
 //!
-//! The rules are in [`super::admission`]. In a static quorum, the configured voters override those in the Raft log, so
-//! the voter set changes through restarts. Once the log lists the members of a dynamic quorum, it alone counts.
+//! The rules are in [`super::admission`]. The voters of a static quorum never change. Once the log lists the members of
+//! a dynamic quorum, it alone counts.
 
 use super::{
     DIRECTORY, LeadershipWatch, QuorumConfig, RaftStartError,
     admission::{Participation, QuorumView, RaftProgress, VoterSet, VoterStatus},
     applied::AppliedMetadata,
+    identity::IdentityFile,
     log_store::LogStore,
     members::{Members, ReplicaKey},
     types::{LogId, Membership, RaftTypes, StoredMembership, Vote},
 };
 use collections::SortedMap;
 use openraft::metrics::RaftServerMetrics;
-use protocol::ids::BrokerId;
+use protocol::ids::{BrokerId, TermId};
 use requests::address::is_loopback;
 use runtime::{
     disk::Disk,
     sync::{Lock, LockRank, ShutdownTrigger, shutdown, watch},
+    time::{self, Instant},
 };
 use std::{
     io,
@@ -26,7 +28,11 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
+
+/// How long a contact with another quorum counts, and the interval between the errors about it.
+const OTHER_QUORUM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The reason why two controllers must not exchange Raft messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,12 +43,23 @@ pub enum PeerMismatch {
     /// The two controllers have committed different records.
     #[error("its metadata log has diverged from this controller's")]
     History,
+    /// The peer has another quorum id, or may yet get one.
+    #[error("it belongs to another quorum with the same cluster id")]
+    Quorum,
+}
+
+/// The last contacts with controllers of another quorum.
+#[derive(Default)]
+struct OtherQuorum {
+    reported_at: Option<Instant>,
+    /// When one that this controller does not know last had a voter with this controller's node id.
+    expected_at: Option<Instant>,
 }
 
 /// The `voters` file in the Raft log directory. It is created when the controller first has to catch up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct VotersFile {
-    /// The last voter set in which the controller participated.
+    /// The voters of a static quorum, or else only this controller.
     voters: VoterSet,
     stage: VoterStage,
 }
@@ -54,8 +71,6 @@ pub enum VoterStage {
     CatchingUp,
     /// The controller is a full voter.
     Voting,
-    /// The controller was a full voter, and has since restarted with a different voter set.
-    Changing,
 }
 
 impl VoterStage {
@@ -63,7 +78,6 @@ impl VoterStage {
         match self {
             Self::CatchingUp => "catching-up",
             Self::Voting => "voting",
-            Self::Changing => "changing",
         }
     }
 }
@@ -83,9 +97,12 @@ impl VotersFile {
             let ids = value("voters=")?.split(',').map(|id| id.parse().ok().map(BrokerId));
             Some(Self {
                 voters: VoterSet(ids.collect::<Option<_>>()?),
-                stage: [VoterStage::CatchingUp, VoterStage::Voting, VoterStage::Changing]
-                    .into_iter()
-                    .find(|stage| value("stage=") == Some(stage.name()))?,
+                // To catch up is always safe.
+                stage: if value("stage=")? == VoterStage::Voting.name() {
+                    VoterStage::Voting
+                } else {
+                    VoterStage::CatchingUp
+                },
             })
         };
         parse().map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file is corrupt"))
@@ -123,8 +140,8 @@ pub struct LocalVoter {
     caller: Lock<Option<VoterStatus>>,
     /// Limits the warning about a loopback address to one line.
     loopback_warning: std::sync::Once,
-    /// The voter set and stage found on disk at startup.
-    stored: VotersFile,
+    /// The quorum to which the metadata directory belongs.
+    pub identity: Arc<IdentityFile>,
     had_voters_file: bool,
     /// The disk of the metadata log.
     pub disk: Disk,
@@ -132,8 +149,7 @@ pub struct LocalVoter {
     pub log: LogStore,
     applied: AppliedMetadata,
     mismatches: Lock<SortedMap<BrokerId, PeerMismatch>>,
-    /// Limits the warning about a second quorum to one line.
-    second_quorum_warning: std::sync::Once,
+    other_quorum: Lock<OtherQuorum>,
     /// The controller's current participation in the quorum.
     pub participation: watch::Sender<Participation>,
     /// The failure reason, once the controller must stop.
@@ -146,12 +162,11 @@ impl LocalVoter {
     /// Validates the configured voters against the state on disk, which `logged` summarizes.
     ///
     /// # Errors
-    /// If the voter change is unsafe, the quorum is static and has no configured voters, or the `voters` file cannot be
-    /// read.
+    /// If the quorum is static and other voters or none are configured, or the `voters` file cannot be read.
     pub fn open(
         disk: &Disk,
         quorum: Arc<QuorumConfig>,
-        (log, applied): (LogStore, AppliedMetadata),
+        (log, applied, identity): (LogStore, AppliedMetadata, Arc<IdentityFile>),
         logged: LoggedVoters,
     ) -> Result<Self, RaftStartError> {
         let voters = quorum.voter_set();
@@ -167,15 +182,12 @@ impl LocalVoter {
         if is_dynamic && matches!(logged, LoggedVoters::Static(_)) && stored.stage != VoterStage::CatchingUp {
             return Err(RaftStartError::VotersMissing { stored: stored.voters });
         }
-        if !is_dynamic && stored.stage == VoterStage::CatchingUp && !stored.voters.0.is_subset(&voters.0) {
-            return Err(RaftStartError::VotersRemovedEarly { stored: stored.voters });
-        }
-        // A quorum that never had a leader has no committed entries to lose.
-        if !is_dynamic && progress.has_history() && !stored.voters.can_change_to(&voters) {
-            return Err(RaftStartError::VotersRemoved { stored: stored.voters, configured: voters });
+        let has_found_dynamic = stored.stage == VoterStage::CatchingUp && stored.voters.0.iter().eq([&quorum.node_id]);
+        if !is_dynamic && !has_found_dynamic && stored.voters != voters {
+            return Err(RaftStartError::VotersChanged { stored: stored.voters, configured: voters });
         }
         let is_empty = progress == RaftProgress::default();
-        let is_voting = !is_empty && (is_dynamic || stored.voters == voters) && stored.stage == VoterStage::Voting;
+        let is_voting = !is_empty && stored.stage == VoterStage::Voting;
         let is_voting = runtime::mutated!("empty-voter-votes", is_voting, is_voting || is_empty);
         Ok(Self {
             quorum,
@@ -185,13 +197,13 @@ impl LocalVoter {
             advertised: Lock::new(LockRank::Voter, SortedMap::new()),
             caller: Lock::new(LockRank::Voter, None),
             loopback_warning: std::sync::Once::new(),
-            stored,
+            identity,
             had_voters_file,
             disk: disk.clone(),
             log,
             applied,
             mismatches: Lock::new(LockRank::Voter, SortedMap::new()),
-            second_quorum_warning: std::sync::Once::new(),
+            other_quorum: Lock::new(LockRank::Voter, OtherQuorum::default()),
             participation: watch::channel(if is_voting { Participation::Voting } else { Participation::Discovering }).0,
             failure: watch::channel(None).0,
             stop: shutdown().0,
@@ -250,6 +262,11 @@ impl LocalVoter {
         self.caller.lock().clone()
     }
 
+    /// Forgets that controller until it calls again.
+    pub fn forget_caller(&self) {
+        *self.caller.lock() = None;
+    }
+
     /// Returns the address that a member last gave as its own. If a majority has moved, no leader can store it.
     pub fn advertised_by(&self, key: ReplicaKey) -> Option<String> {
         self.advertised.lock().get(&key).cloned()
@@ -265,27 +282,6 @@ impl LocalVoter {
         }
     }
 
-    /// Persists a change of the voter set, if there is one. Called after log replay and before any peer receives this
-    /// controller's status. Peers rely on that order, even if the configuration is later reverted.
-    ///
-    /// # Errors
-    /// [`RaftStartError::VotersFile`].
-    pub async fn begin_change(&self) -> Result<(), RaftStartError> {
-        let VotersFile { voters: stored, stage } = self.stored.clone();
-        let voters = self.quorum.voter_set();
-        if stored == voters || self.is_dynamic() {
-            return Ok(());
-        }
-        runtime::reachable!("controller: the voters changed");
-        tracing::warn!(from = %stored, to = %voters, "controller.quorum.voters changed");
-        let file = match stage {
-            VoterStage::CatchingUp => return Ok(()),
-            _ if !self.log.progress().has_history() => VotersFile { voters, stage },
-            _ => VotersFile { voters: stored, stage: VoterStage::Changing },
-        };
-        file.write(&self.disk).await.map_err(RaftStartError::VotersFile)
-    }
-
     /// Returns whether the peer's latest status mismatched this controller's.
     pub fn has_mismatch(&self, peer: BrokerId) -> bool {
         self.mismatches.lock().contains_key(&peer)
@@ -296,21 +292,25 @@ impl LocalVoter {
         *self.participation.borrow() == Participation::Voting
     }
 
-    /// Checks that a log with which this controller has caught up is its own. `last` is its last membership, which
-    /// [`Self::members`] returns only once Raft has published its first metrics.
+    /// Checks that `meta.properties` has the directory id by which the quorum knows this controller. The best witness
+    /// is `last`, the last membership of a log that has caught up; then come the identity file and the format.
     ///
     /// # Errors
-    /// The log has another directory for this node id.
+    /// The witness has another directory for this node id.
     pub fn check_directory_id(&self, last: Option<Membership>) -> Result<(), RaftStartError> {
-        let logged = last.and_then(|last| Members::of_dynamic(&StoredMembership::new(None, last)));
-        match logged
-            .unwrap_or_else(|| self.quorum.first_members())
-            .predecessor_of(self.quorum.key())
-            .filter(|_| self.is_voting())
-        {
-            Some(other) => Err(RaftStartError::OtherDirectoryId { in_log: other.directory_id }),
-            None => Ok(()),
+        let own = self.quorum.key();
+        let id_in = |members: Members| Some(members.key_of(own.id)?.directory_id);
+        let logged = last.and_then(|last| id_in(Members::of_dynamic(&StoredMembership::new(None, last))?));
+        let recorded = self.identity.contents().map(|identity| identity.directory_id);
+        match logged.filter(|_| self.is_voting()).or(recorded).or_else(|| id_in(self.quorum.first_members())) {
+            Some(known) if known != own.directory_id => Err(RaftStartError::OtherDirectoryId { known }),
+            _ => Ok(()),
         }
+    }
+
+    /// Returns the id of the quorum to which this controller belongs.
+    pub fn quorum_id(&self) -> Option<TermId> {
+        self.identity.contents().map(|identity| identity.quorum_id)
     }
 
     /// Returns the status to send to peers.
@@ -330,8 +330,8 @@ impl LocalVoter {
             voters: self.members().voters(),
             progress,
             is_voting: self.is_voting(),
-            has_history: progress.has_history() || self.had_voters_file || is_catching_up,
-            history: self.applied.image().history(),
+            has_history: progress.has_history() || self.identity.exists() || self.had_voters_file || is_catching_up,
+            history: self.applied.image().history().or_of_quorum(self.quorum_id()),
             metadata_versions: self.quorum.metadata_versions,
             view,
         }
@@ -348,12 +348,44 @@ impl LocalVoter {
         VotersFile { voters, stage }.write(&self.disk).await
     }
 
-    /// Checks a peer's voter set and history. Fails this controller if so many peers have diverged that no majority can
-    /// share its history.
+    /// Checks that a peer does not belong to another quorum. Neither of two quorums stops the other, but both say so.
+    ///
+    /// # Errors
+    /// [`PeerMismatch::Quorum`].
+    pub fn check_quorum(&self, peer: &VoterStatus) -> Result<(), PeerMismatch> {
+        let ids = self.quorum_id().zip(peer.history.quorum_id());
+        let Some((own, theirs)) = ids.filter(|(own, theirs)| own != theirs) else { return Ok(()) };
+        runtime::reachable!("controller: ignores a controller of another quorum");
+        let is_expected = peer.voters.0.contains(&self.quorum.node_id) && !self.members().has_voter(peer.key());
+        let mut other = self.other_quorum.lock();
+        other.expected_at = is_expected.then(time::now).or(other.expected_at);
+        if other.reported_at.is_none_or(|at| at.elapsed() >= OTHER_QUORUM_INTERVAL) {
+            other.reported_at = Some(time::now());
+            tracing::error!(
+                quorum_id = %own,
+                other_quorum_id = %theirs,
+                other_voters = %peer.voters,
+                "another quorum has this cluster's id, and its controller {} is ignored: stop the controllers of the \
+                 quorum that was founded by mistake, empty their directories, and format them with \
+                 --no-initial-controllers",
+                peer.node_id
+            );
+        }
+        Err(PeerMismatch::Quorum)
+    }
+
+    /// Returns whether this controller runs in the place of a voter of another quorum, which keeps calling it.
+    pub fn displaces_voter(&self) -> bool {
+        self.other_quorum.lock().expected_at.is_some_and(|at| at.elapsed() < OTHER_QUORUM_INTERVAL)
+    }
+
+    /// Checks a peer's quorum, voter set and history. Histories of one quorum diverge after a restore from a backup;
+    /// this controller fails if no majority can share its own.
     ///
     /// # Errors
     /// The mismatch that rules out communication with the peer.
     pub fn check_peer(&self, peer: &VoterStatus) -> Result<(), PeerMismatch> {
+        self.check_quorum(peer)?;
         let members = self.members();
         let voters = members.voters();
         let mismatch = if self.applied.image().history().diverges_from(&peer.history) {
@@ -374,22 +406,6 @@ impl LocalVoter {
             return Ok(());
         };
         if !members.has_voter(peer.key()) {
-            let has_old_disk =
-                |theirs: &Members| theirs.predecessor_of(self.quorum.key()).is_some_and(|old| theirs.has_voter(old));
-            let knows_old_disk =
-                peer.members().is_some_and(|theirs| theirs.has_voter(peer.key()) && has_old_disk(theirs));
-            if mismatch == PeerMismatch::History && knows_old_disk && voters.0.iter().eq([&self.quorum.node_id]) {
-                // This controller lost its disk, and founded a quorum of its own while the others were away.
-                self.fail_as_diverged(&format!("controllers {} are at {}", peer.voters, peer.history.position()));
-            } else if mismatch == PeerMismatch::History {
-                self.second_quorum_warning.call_once(|| {
-                    let advice = match self.is_dynamic() {
-                        true => "format all controllers but the initial ones with --no-initial-controllers",
-                        false => "set the same controller.quorum.voters on every node",
-                    };
-                    tracing::error!(voters = %peer.voters, "another quorum has this cluster's id: {advice}");
-                });
-            }
             return Err(mismatch);
         }
         let (is_new, diverged) = {
@@ -423,7 +439,7 @@ impl LocalVoter {
         let own = self.applied.image().history().position();
         self.failure.send_replace(Some(format!(
             "the metadata log has diverged from the quorum's: controller {} is at {own}, and {others}. A majority of the controllers \
-             lost its metadata, or was restored from a backup. To keep this controller's metadata, stop the others, move their {DIRECTORY} \
+             was restored from a backup. To keep this controller's metadata, stop the others, move their {DIRECTORY} \
              away, and start this controller before them. To keep theirs, move {}/{DIRECTORY} away and start this controller again",
             self.quorum.node_id,
             self.disk.root(),

@@ -34,7 +34,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -71,7 +71,6 @@ pub enum ControllerCommand {
 #[derive(Clone, Debug)]
 pub struct ControllerHandle {
     commands: mpsc::Sender<ControllerCommand>,
-    is_active: Arc<AtomicBool>,
     unclean_elections: Arc<AtomicU64>,
 }
 
@@ -79,12 +78,7 @@ impl ControllerHandle {
     /// Creates a handle and the receiver for the event loop.
     pub fn channel() -> (Self, mpsc::Receiver<ControllerCommand>) {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        (Self { commands: sender, is_active: Arc::default(), unclean_elections: Arc::default() }, receiver)
-    }
-
-    /// Returns whether this controller is active. The metadata of any other one may be arbitrarily old.
-    pub fn is_active(&self) -> bool {
-        self.is_active.load(Ordering::Acquire)
+        (Self { commands: sender, unclean_elections: Arc::default() }, receiver)
     }
 
     /// Returns the number of unclean leader elections that this controller has decided since it started.
@@ -172,11 +166,9 @@ impl ActiveController {
                     }
                     tracing::info!(term, "controller became active");
                     emit(|| ControllerEvent::Activated { term });
-                    self.handle.is_active.store(true, Ordering::Release);
                     let reason = self.run_active(term, &mut leadership).await;
-                    self.handle.is_active.store(false, Ordering::Release);
                     tracing::info!(term, ?reason, "controller resigned: no longer active");
-                    emit(|| ControllerEvent::Resigned { term });
+                    emit(|| ControllerEvent::Resigned { term, is_stopping: reason == ResignReason::Stopping });
                     reason
                 }
                 Err(reason) => reason,

@@ -60,7 +60,9 @@ impl Ledger {
                 let leader = *self.leaders.entry(*term).or_insert(node);
                 assert_eq!(leader, node, "two leaders in term {term}");
             }
-            ControllerEvent::Voting
+            ControllerEvent::Founded
+            | ControllerEvent::LeaderTimedOut { .. }
+            | ControllerEvent::Voting
             | ControllerEvent::VotersCommitted { .. }
             | ControllerEvent::Resigned { .. }
             | ControllerEvent::BrokerDead { .. } => {}
@@ -359,7 +361,7 @@ fn leader_stops_claiming_leadership_and_resigns_when_cut_off_during_commit() {
         let resignations = Arc::new(Mutex::new(Vec::new()));
         let recorded = resignations.clone();
         simulation::subscribe(Box::new(move |_, event| {
-            if let Some(ControllerEvent::Resigned { term }) = (event as &dyn Any).downcast_ref() {
+            if let Some(ControllerEvent::Resigned { term, .. }) = (event as &dyn Any).downcast_ref() {
                 recorded.lock().unwrap().push(*term);
             }
         }));

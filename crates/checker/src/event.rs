@@ -134,10 +134,10 @@ pub enum ClusterEvent {
         /// The change to the future replica.
         event: storage::event::LogEvent,
     },
-    /// `controller.quorum.voters` was changed on all nodes while they were down.
-    VotersChanged {
-        /// The node ids of the new voters.
-        voters: Vec<i32>,
+    /// The controller of a second quorum, which the ledger does not model, applied the registration of a broker.
+    JoinedSecondQuorum {
+        /// That broker's id.
+        broker: i32,
     },
     /// The disks of all controllers were restored from a backup while they were down.
     QuorumRestored {
@@ -185,7 +185,7 @@ impl Event for ClusterEvent {
             Self::FaultBegan { .. } => "fault-began",
             Self::FaultEnded { .. } => "fault-ended",
             Self::Operation { .. } => "operated",
-            Self::VotersChanged { .. } => "voters-changed",
+            Self::JoinedSecondQuorum { .. } => "joined-second-quorum",
             Self::QuorumRestored { .. } => "quorum-restored",
             Self::ClockSet { .. } => "clock-set",
             Self::Corrupted { .. } => "corrupted",
@@ -223,7 +223,6 @@ impl Event for ClusterEvent {
                 into.u64(u64::from(*id));
                 into.str(kind);
             }
-            Self::VotersChanged { voters } => voters.iter().for_each(|id| into.i64(i64::from(*id))),
             Self::QuorumRestored { offset } => into.i64(offset.0),
             // The hash covers the operation's requests as network events.
             Self::Operation { what: _ } => {}
@@ -246,6 +245,7 @@ impl Event for ClusterEvent {
             }
             Self::FutureLog { event, .. } => event.digest(into),
             Self::DiskReplaced { broker }
+            | Self::JoinedSecondQuorum { broker }
             | Self::NodeLost { broker }
             | Self::Exited { broker, .. }
             | Self::Stopped { broker }

@@ -212,7 +212,7 @@ pub struct Ledger {
     images: SortedMap<MetadataOffset, Image>,
     /// What the restores of the quorum have rolled back, or `None` if there was none.
     rollback: Option<quorum::Rollback>,
-    /// The controllers that have not caught up since they lost their disks or the voters changed, and those that a
+    /// The controllers that have not caught up since they lost their disks, and those that a
     /// dynamic quorum has removed.
     pub catching_up: SortedSet<BrokerId>,
     /// The latest voters that a dynamic quorum has committed, with the index of their Raft entry.
@@ -364,9 +364,6 @@ impl Ledger {
             ClusterEvent::Built { controllers, budget, .. } => {
                 (self.controllers, self.budget) = (*controllers as usize, *budget);
             }
-            ClusterEvent::VotersChanged { voters } => {
-                (self.controllers, self.catching_up) = (voters.len(), voters.iter().copied().map(BrokerId).collect())
-            }
             ClusterEvent::QuorumRestored { offset } => self.quorum_restored(*offset),
             ClusterEvent::FaultBegan { id, kind, impairs, .. } => self.fault_began(*id, kind, impairs),
             ClusterEvent::FaultEnded { id, .. } => self.fault_ended(*id),
@@ -413,6 +410,7 @@ impl Ledger {
                 self.corrupt_batch(BrokerId(*broker), *partition, *offset)
             }
             ClusterEvent::FutureLog { .. }
+            | ClusterEvent::JoinedSecondQuorum { .. }
             | ClusterEvent::Exited { .. }
             | ClusterEvent::NodeLost { .. }
             | ClusterEvent::Stalled { .. }

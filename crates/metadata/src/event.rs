@@ -11,6 +11,8 @@ use std::sync::Arc;
 /// A change in a controller's role, its applied metadata or its view of broker liveness.
 #[derive(Clone, Debug)]
 pub enum ControllerEvent {
+    /// This controller writes the first entry of a new quorum's log.
+    Founded,
     /// This controller became a voter, either at startup or after catching up.
     Voting,
     /// This controller applied an entry that lists the members of a dynamic quorum.
@@ -29,6 +31,13 @@ pub enum ControllerEvent {
     /// This controller is no longer the active controller.
     Resigned {
         /// The Raft term in which it was active.
+        term: u64,
+        /// Whether it was asked to shut down.
+        is_stopping: bool,
+    },
+    /// This controller no longer hears from the leader that it follows, and asks another voter for its pre-vote.
+    LeaderTimedOut {
+        /// The Raft term of that leader.
         term: u64,
     },
     /// This controller applied a committed record.
@@ -57,6 +66,8 @@ pub enum ControllerEvent {
 impl Event for ControllerEvent {
     fn kind(&self) -> &'static str {
         match self {
+            Self::Founded => "quorum-founded",
+            Self::LeaderTimedOut { .. } => "leader-timed-out",
             Self::Voting => "controller-voting",
             Self::VotersCommitted { .. } => "voters-committed",
             Self::Activated { .. } => "controller-activated",
@@ -69,12 +80,12 @@ impl Event for ControllerEvent {
 
     fn digest(&self, into: &mut Digest) {
         match self {
-            Self::Voting => {}
+            Self::Founded | Self::Voting => {}
             Self::VotersCommitted { index, voters } => {
                 into.u64(*index);
                 voters.keys().for_each(|id| into.i64(i64::from(id.0)));
             }
-            Self::Activated { term } | Self::Resigned { term } => into.u64(*term),
+            Self::Activated { term } | Self::Resigned { term, .. } | Self::LeaderTimedOut { term } => into.u64(*term),
             Self::Applied { offset, record } => {
                 into.i64(offset.0);
                 into.bytes(&record.encode());

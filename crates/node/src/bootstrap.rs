@@ -4,6 +4,7 @@
 use crate::{NodeError, format_options::ClusterFormat};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use collections::SortedMap;
+use controller::IDENTITY_FILE;
 use metadata::record::Record;
 use protocol::security::{SCRAM_ITERATIONS, ScramMechanism};
 use runtime::disk::Disk;
@@ -70,6 +71,12 @@ pub(super) async fn write_format(disk: &Disk, format: &ClusterFormat) -> Result<
     }
     let written = disk.write_atomically(FORMAT_FILE, format.encode().as_bytes()).await;
     written.map_err(|source| NodeError::Io { path: Path::new(&disk.root()).join(FORMAT_FILE), source })
+}
+
+/// Deletes the identity that a directory had before it lost its `meta.properties`. A metadata log brings back its quorum.
+pub(super) fn forget_quorum(disk: &Disk) -> Result<(), NodeError> {
+    let removed = if disk.exists(IDENTITY_FILE) { disk.remove_file(IDENTITY_FILE) } else { Ok(()) };
+    removed.map_err(|source| NodeError::Io { path: Path::new(&disk.root()).join(IDENTITY_FILE), source })
 }
 
 /// Returns what [`write_format`] stored.

@@ -36,6 +36,7 @@ impl Node {
                     bootstrap::write(disk, &users).await?;
                 }
                 if self.config.is_controller() {
+                    bootstrap::forget_quorum(disk)?;
                     bootstrap::write_format(disk, format).await?;
                     directory_id = format.voters.get(&self.config.id).map_or(directory_id, |own| own.directory_id);
                 }

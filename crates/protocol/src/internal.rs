@@ -26,7 +26,7 @@ pub use envelope::{
     denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, require_acls, requires_acls,
     with_envelope_offset, with_envelope_throttle_time,
 };
-pub use leader_term::{leader_term, with_leader_term};
+pub use leader_term::{leader_term, quorum_id, with_leader_term, with_quorum_id};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
 pub use transactions::{

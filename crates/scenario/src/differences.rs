@@ -181,6 +181,13 @@ const ALL: &[Difference] = &[
         kafka: "can let the old leader acknowledge a few more records, which are lost",
         treatment: NotModelled(&[&["restart", "rolling-restart"], &[WEAK_ACKS]]),
     },
+    // `QuorumState.initialize`, and the motivation of KIP-853.
+    Difference {
+        subject: "controllers with empty metadata logs",
+        gregor: "founds a quorum only once, and only when all of its voters run",
+        kafka: "starts a new log with any majority of them",
+        treatment: NotModelled(&[&["metadata-logs-away"]]),
+    },
     // `RemoveVoterHandler`.
     Difference {
         subject: "a change after which the running voters are no majority",

@@ -304,9 +304,19 @@ pub const ALL: &[FaultSpec] = &[
     .without_duration(),
     internal("upgrade", Node, "the node restarts without its gregor.metadata.version.max, as a newer build"),
     internal(
-        "voters-changed",
+        "lose-metadata-log",
         Controller,
-        "all nodes of a static quorum are restarted with this voter removed, or added back",
+        "a controller is stopped, and starts again without its metadata log; the other files of the disk stay",
+    ),
+    internal(
+        "format-standalone",
+        Controller,
+        "a dedicated controller restarts on an empty disk, formatted with --standalone; at the end its own disk is back",
+    ),
+    internal(
+        "metadata-logs-away",
+        Cluster,
+        "all dedicated controllers restart without their metadata logs; at the end the logs are back",
     ),
     internal(
         "remove-voter",

@@ -188,13 +188,15 @@ fn acknowledged(base_offset: Offset, last_offset: Offset, acks: i16, high_waterm
 fn controller(event: &ControllerEvent) -> EventText {
     let text = |notable, what| EventText { event: event.kind(), partition: None, what, notable };
     match event {
+        ControllerEvent::Founded => text(false, "founds the quorum".into()),
+        ControllerEvent::LeaderTimedOut { term } => text(false, format!("no longer hears the leader of term {term}")),
         ControllerEvent::Voting => text(false, "votes in the quorum".into()),
         ControllerEvent::VotersCommitted { voters, .. } => {
             let voters: Vec<String> = voters.keys().map(ToString::to_string).collect();
             text(false, format!("commits the voters {}", voters.join(",")))
         }
         ControllerEvent::Activated { term } => text(true, format!("becomes the active controller in term {term}")),
-        ControllerEvent::Resigned { term } => text(true, format!("resigns as active controller of term {term}")),
+        ControllerEvent::Resigned { term, .. } => text(true, format!("resigns as active controller of term {term}")),
         ControllerEvent::Applied { offset, .. } => text(false, format!("commits metadata record {offset}")),
         ControllerEvent::SnapshotInstalled { next, .. } => {
             text(true, format!("installs a metadata snapshot up to offset {next}"))

@@ -446,7 +446,7 @@ impl Runner {
         if let Some(id) = self.cluster.voter_catching_up() {
             return Some(format!("controller {id} is still catching up and does not vote"));
         }
-        let mut nodes = self.cluster.nodes().into_iter().filter(|id| remains(id) && self.cluster.has_role(*id));
+        let mut nodes = self.cluster.nodes().into_iter().filter(remains);
         let behind = nodes.find(|id| !ledger.has_all_metadata(BrokerId(*id)));
         behind.map(|id| format!("node {id} has not caught up with the metadata log"))
     }

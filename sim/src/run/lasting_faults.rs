@@ -97,9 +97,6 @@ impl Runner {
     /// Returns whether a node is down although none of these faults is on it.
     fn has_other_node_down(&self, kept: &[ActiveFault<BegunFault>]) -> bool {
         let is_kept_down = |id: i32| kept.iter().any(|it| it.fault.fault.impairs.hosts().contains(&id));
-        self.cluster
-            .down()
-            .into_iter()
-            .any(|id| self.cluster.has_role(id) && !self.cluster.is_lost(id) && !is_kept_down(id))
+        self.cluster.down().into_iter().any(|id| !self.cluster.is_lost(id) && !is_kept_down(id))
     }
 }

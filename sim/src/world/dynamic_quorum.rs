@@ -52,7 +52,10 @@ impl SimCluster {
             true => InitialControllers::Joining,
             false => InitialControllers::Listed(self.voters().into_iter().map(voter).collect::<Vec<_>>().join(",")),
         };
-        let initial_controllers = self.cluster.dynamic_quorum.then_some(initial);
+        let initial_controllers = match self.is_standalone(id) {
+            true => Some(InitialControllers::Standalone),
+            false => self.cluster.dynamic_quorum.then_some(initial),
+        };
         FormatOptions { initial_controllers, ..FormatOptions::unless_formatted() }
     }
 
@@ -86,9 +89,6 @@ impl SimCluster {
     /// # Errors
     /// The quorum cannot spare the voter.
     pub fn remove_voter(&mut self, id: i32) -> Result<(), &'static str> {
-        if !self.removed_voters.is_empty() {
-            return Err("the configured voters have changed");
-        }
         let (voters, removed) = (self.voters(), self.dynamic_quorum.removed());
         if !voters.contains(&id) || removed.contains(&BrokerId(id)) || removed.len() + 1 == voters.len() {
             return Err("the node is no voter, or is the only one");

@@ -128,7 +128,8 @@ impl SimCluster {
     pub fn corrupt_files(&mut self, id: i32, pick: u64) {
         let choices = &mut Choices(pick);
         let host = &self.hosts[&id];
-        let metadata_disk = Some(&host.metadata_disk).filter(|_| host.is_controller);
+        let metadata_disk =
+            Some(&host.metadata_disk).filter(|_| host.is_controller && !self.stand_ins.contains_key(&id));
         for disk in self.corruptible_disks(id).chain(metadata_disk).cloned().collect::<Vec<_>>() {
             for (directory, files) in stored_files(&disk) {
                 match self.partition_in(&disk, &directory) {

@@ -49,6 +49,7 @@ const TABLE: &[(&str, FileKind)] = &[
     ("log-start-offset-checkpoint", Checkpoint { may_be_lost: false }),
     ("cleaner-offset-checkpoint", Checkpoint { may_be_lost: false }),
     ("metadata-checkpoint", Checkpoint { may_be_lost: false }),
+    ("quorum-identity", Checkpoint { may_be_lost: false }),
     (".kafka_cleanshutdown", CleanShutdown),
     ("meta.properties", Identity),
     ("*.raft", Quorum),

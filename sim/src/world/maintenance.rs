@@ -152,12 +152,6 @@ impl SimCluster {
         }
     }
 
-    /// Returns whether a node has a role. A dedicated controller has none once it is removed from the quorum.
-    pub fn has_role(&self, id: i32) -> bool {
-        let host = self.hosts.get(&id);
-        host.is_some_and(|host| host.is_broker || (host.is_controller && !self.removed_voters.contains(&id)))
-    }
-
     /// Prepares a broker's start while some of its log directories are offline: replaces their disks, as an operator
     /// would. Returns `false` if the start must wait until the
     /// disks work again, because there is no operator, their data must not be lost, or any of them may fail.

@@ -34,6 +34,8 @@ pub enum ListenerStage {
 pub struct NodeSetup {
     /// The ids of all controllers.
     pub voters: Vec<i32>,
+    /// Whether they are bootstrap servers, instead of `controller.quorum.voters`.
+    pub is_dynamic: bool,
     /// Whether the controller makes itself a voter of a dynamic quorum.
     pub auto_join: bool,
     /// The listeners for other brokers.
@@ -121,7 +123,7 @@ pub fn node_config(
         set("metadata.log.dir", &setup.metadata_directory)?;
     }
     let addresses = setup.voters.iter().map(|id| (id, format!("{}:{CONTROLLER_PORT}", node_address(*id))));
-    if cluster.dynamic_quorum {
+    if setup.is_dynamic {
         set("controller.quorum.bootstrap.servers", &addresses.map(|(_, it)| it).collect::<Vec<_>>().join(","))?;
     } else {
         set("controller.quorum.voters", &addresses.map(|(id, it)| format!("{id}@{it}")).collect::<Vec<_>>().join(","))?;
@@ -145,6 +147,7 @@ pub fn node_config(
 pub fn check(cluster: &ClusterSpec) -> Result<(), String> {
     let setup = NodeSetup {
         voters: cluster.initial_voters(),
+        is_dynamic: cluster.dynamic_quorum,
         auto_join: false,
         listeners: ListenerStage::Old,
         metadata_directory: "metadata".into(),

@@ -1,11 +1,11 @@
-//! Maintenance on stopped controllers: disk replacement, backup and restore, voter changes, and upgrades.
+//! Maintenance on stopped controllers: the loss of a disk or a log, backup and restore, and upgrades.
 
 use super::SimCluster;
 use crate::event::{ClusterEvent, DiskChange};
 use collections::SortedMap;
 use metadata::{config::PropertyOrigin, image::METADATA_VERSION_RANGE};
 use protocol::ids::{BrokerId, MetadataOffset};
-use runtime::{observe, simulation, simulation::disk::SimDisk};
+use runtime::{disk::Disk, observe, simulation::disk::SimDisk};
 use scenario::VERSION_LIMIT;
 
 /// A point-in-time copy of the metadata disks of all voters.
@@ -18,11 +18,10 @@ pub struct QuorumBackup {
 impl SimCluster {
     /// Returns the node ids in `controller.quorum.voters`.
     pub fn voters(&self) -> Vec<i32> {
-        let controllers = self.hosts.iter().filter(|(_, host)| host.is_controller).map(|(id, _)| *id);
-        controllers.filter(|id| !self.removed_voters.contains(id)).collect()
+        self.hosts.iter().filter(|(_, host)| host.is_controller).map(|(id, _)| *id).collect()
     }
 
-    /// Returns a voter that has not caught up since it lost its disk or since the voter set changed.
+    /// Returns a voter that has not caught up since it lost its disk or its log.
     pub fn voter_catching_up(&self) -> Option<i32> {
         self.shared.borrow().checker.ledger.catching_up.first().map(|id| id.0)
     }
@@ -56,6 +55,25 @@ impl SimCluster {
         Ok(())
     }
 
+    /// Deletes the metadata log of a stopped controller, and leaves the rest of its disk.
+    ///
+    /// # Errors
+    /// Fails if committed metadata could be lost as a result.
+    pub fn lose_metadata_log(&mut self, id: i32) -> Result<(), &'static str> {
+        self.check_metadata_loss(id, false)?;
+        self.install_metadata_disk(id, Some(self.without_metadata_log(id)), DiskChange::MetadataLost);
+        Ok(())
+    }
+
+    /// Returns a copy of a controller's disk that lacks the metadata log.
+    pub(super) fn without_metadata_log(&self, id: i32) -> SimDisk {
+        let copy = self.hosts[&id].metadata_disk.copy();
+        // A copy has no faults, so this fails only if there is no log.
+        Disk::simulated(copy.clone()).remove_directory("__cluster_metadata-0").ok();
+        // No power loss undoes the deletion in a second copy.
+        copy.copy()
+    }
+
     /// Checks that a controller may lose its metadata log or, with `is_partial`, the end of it.
     pub(super) fn check_metadata_loss(&self, id: i32, is_partial: bool) -> Result<(), &'static str> {
         let voters = self.voters();
@@ -76,11 +94,15 @@ impl SimCluster {
         if copy.is_none() {
             self.choose_directory_id(id);
         }
+        let change = if copy.is_some() { DiskChange::MetadataRestored } else { DiskChange::MetadataLost };
+        self.install_metadata_disk(id, copy, change);
+    }
+
+    fn install_metadata_disk(&mut self, id: i32, copy: Option<SimDisk>, change: DiskChange) {
         let host = self.hosts.get_mut(&id).expect("the controller exists");
         host.replacements += 1;
         host.io_errors += host.metadata_disk.injected_errors();
         let empty = || SimDisk::new((host.replacements << 32) + 2 * id as u64);
-        let change = if copy.is_some() { DiskChange::MetadataRestored } else { DiskChange::MetadataLost };
         host.metadata_disk = copy.unwrap_or_else(empty);
         observe::emit(|| ClusterEvent::DiskChanged { broker: id, change });
         self.apply_disk_faults(id);
@@ -98,27 +120,6 @@ impl SimCluster {
             self.replace_metadata_disk(id, Some(disk));
         }
         observe::emit(|| ClusterEvent::QuorumRestored { offset: backup.offset });
-    }
-
-    /// Returns whether a node can be removed from a static quorum or, if it was removed, added back.
-    pub fn may_change_voter(&self, id: i32) -> bool {
-        let is_controller = self.hosts.get(&id).is_some_and(|host| host.is_controller);
-        !self.has_dynamic_quorum()
-            && is_controller
-            && (self.removed_voters.contains(&id) || self.voters().len() > 1)
-            && self.is_quorum_healthy()
-    }
-
-    /// Removes a controller from `controller.quorum.voters` on all nodes, or adds it back. All nodes must be stopped.
-    /// The seed determines whether a returning controller has its old disk or an empty one.
-    pub fn change_voter(&mut self, id: i32) {
-        if !self.removed_voters.remove(&id) {
-            self.removed_voters.insert(id);
-        } else if simulation::draw("new-voter", id as u64, 0).is_multiple_of(2) {
-            self.replace_metadata_disk(id, None);
-        }
-        let voters = self.voters();
-        observe::emit(|| ClusterEvent::VotersChanged { voters });
     }
 
     /// Makes a node support every metadata version of this build, from its next start.

@@ -3,7 +3,7 @@
 
 use crate::{
     event::{
-        Exchange,
+        ClusterEvent, Exchange,
         observed::{AnyEvent, ObservedEvent},
     },
     invariants::InvariantChecker,
@@ -11,6 +11,7 @@ use crate::{
     recording::{Recorder, messages::FlowId, states::StateRecorder, traffic::TrafficMeter},
 };
 use collections::SortedMap;
+use metadata::{event::ControllerEvent, record::Record};
 use protocol::{api::ApiKey, ids::BrokerId};
 use runtime::{
     observe::{Event, EventEnvelope, NodeId},
@@ -42,6 +43,8 @@ pub struct RunObservers {
     pub awaited_apis: Vec<ApiKey>,
     /// The locations of the logs, if brokers have several log directories.
     pub(super) locations: Option<LogLocations>,
+    /// The controller that the operator has formatted with `--standalone`.
+    pub(super) standalone: Option<BrokerId>,
     /// Maps the runtime's node ids to the ids of cluster nodes and clients.
     pub(super) ids: SortedMap<NodeId, i32>,
 }
@@ -83,6 +86,9 @@ impl RunObservers {
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Transaction(event)
         } else if let Some(event) = any.downcast_ref() {
+            if self.standalone == Some(broker) {
+                return self.observe_second_quorum(envelope, broker, event);
+            }
             AnyEvent::Controller(event)
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Coordinator(event)
@@ -98,6 +104,22 @@ impl RunObservers {
         };
         let routed = self.locations.as_mut().map(|locations| locations.observe(broker, fact)).unwrap_or_default();
         self.dispatch_routed(envelope, broker, &routed).or(self.dispatch(envelope, broker, fact))
+    }
+
+    /// The ledger models one quorum. Of a second one, it only hears that a broker has got into it.
+    fn observe_second_quorum(
+        &mut self,
+        envelope: &EventEnvelope,
+        node: BrokerId,
+        event: &ControllerEvent,
+    ) -> EventEffects {
+        if let ControllerEvent::Applied { record, .. } = event
+            && let Record::RegisterBroker { broker_id, .. } = &**record
+        {
+            let joined = ClusterEvent::JoinedSecondQuorum { broker: broker_id.0 };
+            return self.dispatch(envelope, node, AnyEvent::Simulator(&joined));
+        }
+        EventEffects::default()
     }
 
     fn observe_network(&mut self, at: u64, event: &NetworkEvent) {

@@ -53,8 +53,7 @@ fn every_fault_kind_changes_node_or_client_events() {
     let fault_free = Scenario::parse(SCENARIO).expect("the scenario is valid");
     let (_, without) = node_events(&fault_free);
     let has_no_effect = |kind: &&FaultKind| {
-        let is_for_controllers =
-            ["replace-metadata-disk", "restore-metadata-disk", "voters-changed", "remove-voter"].contains(&kind.name);
+        let is_for_controllers = fault::find(kind.name).expect("the fault exists").target == TargetKind::Controller;
         let node = if is_for_controllers { "active controller" } else { "leader of orders-0" };
         let mut step = TimelineStep {
             at: Some(TimeSpan::millis(4_000)),

@@ -21,7 +21,12 @@ fn run<F: Future<Output = ()> + 'static>(scenario: impl FnOnce() -> F + Send + '
 fn machine(disk: &disk::SimDisk) -> StateMachine {
     let disk = Disk::simulated(disk.clone());
     disk.create_directory(DIRECTORY).unwrap();
-    StateMachine::open(&disk, DIRECTORY, 0, metadata::image::METADATA_VERSION_RANGE).unwrap()
+    open(&disk).unwrap()
+}
+
+fn open(disk: &Disk) -> io::Result<StateMachine> {
+    let identity = Arc::new(IdentityFile::open(disk, protocol::ids::DirectoryId::default())?);
+    StateMachine::open(disk, DIRECTORY, identity, 0, metadata::image::METADATA_VERSION_RANGE)
 }
 
 fn topic(number: u128) -> Record {
@@ -141,9 +146,7 @@ fn snapshot_read_fails_when_file_is_corrupt() {
         let file = format!("{DIRECTORY}/snapshot");
         assert!(disk.corrupt(&file, disk::FileCorruption::FlipBit { position: 60, bit: 1 }));
         assert!(machine.get_current_snapshot().await.is_err());
-        assert!(
-            StateMachine::open(&Disk::simulated(disk), DIRECTORY, 0, metadata::image::METADATA_VERSION_RANGE).is_err()
-        );
+        assert!(open(&Disk::simulated(disk)).is_err());
     });
 }
 

@@ -63,8 +63,8 @@ pub(super) async fn handle_direct(
     head: RequestHead,
 ) -> ResponseAction {
     // The controller may have become active since the request arrived, so the ACLs are read again.
-    let (is_active, security) = (apis.controller.is_active(), apis.raft.applied().security());
-    let may_authorize = is_active || !context.connection.authorizer.restricts(&context.connection.principal);
+    let (is_leader, security) = (apis.raft.leadership().current().is_leader, apis.raft.applied().security());
+    let may_authorize = is_leader || !context.connection.authorizer.restricts(&context.connection.principal);
     let context = RequestContext { security, ..context };
     let request = ForwardedRequest { handlers: &apis, context, head, is_direct: true, may_authorize };
     request.dispatch().await.unwrap_or(ResponseAction::Close("the request cannot be decoded"))
@@ -157,7 +157,8 @@ impl<'a> ForwardedRequest<'a> {
         let head = parse_request_head(envelope.request_data, Plane::Client).map_err(invalid)?;
         let client_id = head.client_id.as_deref();
         // The controller may have become active since the envelope arrived, so the image is read second.
-        let (is_active, security) = (handlers.controller.is_active(), handlers.raft.applied().image().security.clone());
+        let (is_leader, security) =
+            (handlers.raft.leadership().current().is_leader, handlers.raft.applied().image().security.clone());
         let quotas = client
             .as_ref()
             .and_then(|client| handlers.quotas.for_client(&security, client.name(), client_id.unwrap_or_default()));
@@ -167,7 +168,7 @@ impl<'a> ForwardedRequest<'a> {
             (false, false) => authorizer.clone(),
         };
         let client = mutated!("envelope-loses-principal", client, None).unwrap_or_else(|| principal.clone());
-        let may_authorize = is_active || !authorizer.restricts(&client);
+        let may_authorize = is_leader || !authorizer.restricts(&client);
         let client = ConnectionInfo::new(listener.clone(), *plane, peer, client, authorizer, handlers.metrics.clone());
         let context = RequestContext::new(client.into(), &head, client_id.map(Arc::from), sender.deadline, security);
         Ok(Self { handlers, context: RequestContext { quotas, ..context }, head, is_direct: false, may_authorize })

@@ -6,7 +6,7 @@ use protocol::{
     api::{self, Plane},
     error_code::ErrorCode,
     ids::{BrokerId, MetadataOffset},
-    internal::{MetadataFetchRequest, MetadataFetchResponse, MetadataPosition, with_leader_term},
+    internal::{MetadataFetchRequest, MetadataFetchResponse, MetadataPosition, with_leader_term, with_quorum_id},
     messages::{
         ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, StrBytes,
         describe_cluster_response::DescribeClusterBroker,
@@ -35,7 +35,7 @@ pub fn api_versions(handlers: &ControllerApis, version: i16, request: &ApiVersio
     api::api_versions_response(version, Plane::Controller, &finalized, &supported)
 }
 
-/// Handles DescribeCluster (60) on any controller: returns the voters, the leader and the term. Fails with
+/// Handles DescribeCluster (60) on any controller: returns the voters, leader, term and quorum id. Fails with
 /// `MISMATCHED_ENDPOINT_TYPE` for the broker endpoint type and `UNSUPPORTED_ENDPOINT_TYPE` for an unknown one
 /// (`AuthHelper.computeDescribeClusterResponse`).
 pub(super) fn describe_cluster(
@@ -74,7 +74,7 @@ pub(super) fn describe_cluster(
         let controller = DescribeClusterBroker::default().with_broker_id((*id).into()).with_host(host);
         Some(controller.with_port(port.parse().ok()?))
     });
-    with_leader_term(response, leadership.term)
+    with_quorum_id(with_leader_term(response, leadership.term), handlers.raft.quorum_id())
         .with_endpoint_type(CONTROLLERS)
         .with_cluster_id(StrBytes::from_string(handlers.quorum.cluster_id.clone()))
         .with_controller_id(leader.into())

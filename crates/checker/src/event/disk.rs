@@ -15,7 +15,7 @@ pub enum DiskChange {
     PartitionsRestored,
     /// The data disks were swapped with those of this node, or swapped back.
     SwappedWith(i32),
-    /// A controller's metadata disk was replaced with an empty one.
+    /// A controller lost its metadata log, or the whole disk.
     MetadataLost,
     /// A controller's metadata disk was restored from a backup.
     MetadataRestored,
@@ -67,7 +67,7 @@ impl fmt::Display for DiskChange {
             Self::PartitionsBackedUp => f.write_str("has a backup of its partitions"),
             Self::PartitionsRestored => f.write_str("has its partitions restored from the backup"),
             Self::SwappedWith(other) => write!(f, "has the disks of {other}"),
-            Self::MetadataLost => f.write_str("has an empty metadata disk"),
+            Self::MetadataLost => f.write_str("has lost its metadata log"),
             Self::MetadataRestored => f.write_str("has its metadata restored from a backup"),
             Self::MetadataCorrupted => f.write_str("may have lost the end of its metadata log"),
             Self::FileCorrupted(path) => write!(f, "has a flipped bit in {path}"),

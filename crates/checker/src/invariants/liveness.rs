@@ -6,6 +6,7 @@ use crate::ledger::{Ledger, SECOND};
 mod failures_are_detected;
 mod groups_meet_deadlines;
 mod hung_directories_fail;
+mod leadership_follows_majority;
 mod progress_under_minority_fault;
 mod settles;
 mod transactions_meet_deadlines;
@@ -20,6 +21,7 @@ pub(super) const ALL: &[Invariant] = &[
     transactions_meet_deadlines::INVARIANT,
     groups_meet_deadlines::INVARIANT,
     hung_directories_fail::INVARIANT,
+    leadership_follows_majority::INVARIANT,
 ];
 
 /// Spaces the checks of an invariant's deadlines.

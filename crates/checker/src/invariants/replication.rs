@@ -25,6 +25,7 @@ mod one_leader_per_epoch;
 mod only_dead_brokers_unregister;
 mod partition_state_is_valid;
 mod prefixes_agree;
+mod quorum_is_founded_once;
 mod reassignment_ends_in_sync;
 mod served_metadata_is_committed;
 mod truncation_converges;
@@ -32,6 +33,7 @@ mod unclean_election_is_declared;
 mod voters_change_one_at_a_time;
 
 pub(super) const ALL: &[Invariant] = &[
+    quorum_is_founded_once::INVARIANT,
     metadata_prefixes_agree::INVARIANT,
     voters_change_one_at_a_time::INVARIANT,
     epochs_advance::INVARIANT,

@@ -110,7 +110,7 @@ pub struct Health {
     /// The active controller, and since when it has been.
     pub active_controller: Option<(BrokerId, u64)>,
     /// The nodes that have acted as controllers.
-    pub(super) voters: SortedSet<BrokerId>,
+    pub voters: SortedSet<BrokerId>,
     /// When the metadata of each partition, or its leader's view of the ISR, last changed.
     changed_at: SortedMap<TopicPartition, u64>,
     /// The leader's log end offset at each follower's last fetch, and when a fetch last reached the one before.
@@ -190,6 +190,12 @@ impl Health {
         self.disturbances.iter().map(|it| it.until).max().unwrap_or(0)
     }
 
+    /// Like [`Self::undisturbed_since`], for one node and whatever happens to its links.
+    pub fn running_since(&self, node: BrokerId) -> u64 {
+        let on_nodes = self.disturbances.iter().filter(|it| matches!(it.impairs, Impairment::Nodes(_)));
+        on_nodes.filter(|it| it.affects(&[node])).map(|it| it.until).max().unwrap_or(0)
+    }
+
     /// Returns the time since which no message of a node can have reached the others, or [`NEVER`].
     pub fn silent_since(&self, node: BrokerId) -> u64 {
         let of_node = || self.disturbances.iter().filter(|it| it.affects(&[node]));
@@ -259,7 +265,6 @@ impl Health {
                     self.begin(None, WRONG_CLOCK, Impairment::Nodes(vec![*broker]), now);
                 }
             }
-            ClusterEvent::VotersChanged { voters } => self.voters = voters.iter().copied().map(BrokerId).collect(),
             ClusterEvent::Healed => self.injects_until = self.injects_until.min(now),
             _ => {}
         }

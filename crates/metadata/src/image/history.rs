@@ -60,6 +60,13 @@ impl MetadataHistory {
         self.terms.quorum_id
     }
 
+    /// Gives a history without records the id of the quorum that it will come from.
+    #[must_use]
+    pub fn or_of_quorum(mut self, quorum_id: Option<TermId>) -> Self {
+        self.terms.quorum_id = self.terms.quorum_id.or(quorum_id);
+        self
+    }
+
     /// Returns whether a node at `position` has applied a prefix of this history. Only the offsets are compared if the
     /// term at that offset is no longer retained, or if the offset precedes the first term.
     pub fn contains(&self, position: MetadataPosition) -> bool {
@@ -77,6 +84,11 @@ impl MetadataHistory {
 }
 
 impl Image {
+    /// Returns the id of the first term, which identifies the quorum.
+    pub fn quorum_id(&self) -> Option<TermId> {
+        self.terms.quorum_id
+    }
+
     /// Returns the history that led to this image.
     pub fn history(&self) -> MetadataHistory {
         MetadataHistory { end: self.offset, terms: ControllerTerms::clone(&self.terms) }

@@ -105,7 +105,8 @@ fn fault_weight(name: &str, scenario: &Scenario) -> u64 {
                     && scenario.timeline.is_empty(),
             )
         }
-        ("voters-changed", _) => (4, !is_old && !cluster.dynamic_quorum && cluster.controllers > 1),
+        ("format-standalone", _) => (6, !cluster.combined),
+        ("metadata-logs-away", _) => (2, !cluster.combined),
         (_, TargetKind::Controller) => (6, !is_old && cluster.controllers > 1),
         ("heartbeat-cut" | "data-cut" | "control-delay", _) => (5, !cluster.combined),
         _ if name.contains("directory") => (6, cluster.log_directories > 1),

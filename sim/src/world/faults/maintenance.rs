@@ -44,6 +44,14 @@ pub const REPLACE_METADATA_DISK: FaultKind = FaultKind {
     max_duration_ms: 6_000,
 };
 
+/// Deletes a controller's metadata log.
+pub const LOSE_METADATA_LOG: FaultKind = FaultKind {
+    name: "lose-metadata-log",
+    begin: |cluster, target| Maintenance::new(target.node, SimCluster::lose_metadata_log).begin(cluster),
+    strength: None,
+    max_duration_ms: 6_000,
+};
+
 /// Backs up a controller's metadata disk when the fault begins, and restores it when it ends.
 pub const RESTORE_METADATA_DISK: FaultKind = FaultKind {
     name: "restore-metadata-disk",

@@ -1,12 +1,16 @@
-//! Controller quorum maintenance: an operator removes a voter while the cluster runs, or stops all controllers and
-//! restarts them with a different voter set or from a backup.
+//! Controller quorum maintenance: an operator removes a voter while the cluster runs, restores all controllers from a
+//! backup, or starts controllers without their metadata.
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
 
-/// Changes `controller.quorum.voters` on all nodes.
-pub const VOTERS_CHANGED: FaultKind =
-    FaultKind { name: "voters-changed", begin: change_voters, strength: None, max_duration_ms: 4_000 };
+/// Makes a controller found a second quorum, until the fault ends.
+pub const FORMAT_STANDALONE: FaultKind =
+    FaultKind { name: "format-standalone", begin: format_standalone, strength: None, max_duration_ms: 12_000 };
+
+/// Runs all controllers without their metadata logs, until the fault ends.
+pub const LOGS_AWAY: FaultKind =
+    FaultKind { name: "metadata-logs-away", begin: take_logs_away, strength: None, max_duration_ms: 12_000 };
 
 /// Removes a voter from a dynamic quorum, and adds it back at the end.
 pub const REMOVE_VOTER: FaultKind =
@@ -39,29 +43,21 @@ fn bring_down(cluster: &mut SimCluster, nodes: &[i32], ticks_left: &mut u32) -> 
     stopping.is_empty()
 }
 
-fn change_voters(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
-    if !cluster.may_change_voter(node) {
-        return Err(
-            "the quorum is dynamic, the node is not a controller or is the only one, or a voter is catching up",
-        );
-    }
-    for id in cluster.nodes() {
-        cluster.stop(id);
-    }
-    let mut ticks_left = SHUTDOWN_TICKS;
-    let fault = Fault::new(Impairment::Nodes(cluster.nodes()), format!("stop all, to change whether {node} votes"));
-    Ok(fault.ended_by(move |cluster| {
-        let nodes = cluster.nodes();
-        if !bring_down(cluster, &nodes, &mut ticks_left) {
-            return EndResult::Pending;
+fn format_standalone(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
+    cluster.format_standalone(node)?;
+    let fault = Fault::on_node(node, format!("format {node} with --standalone"));
+    Ok(fault.healed_by(move |cluster| {
+        // The second quorum may have ended early, and other stand-ins belong to other faults.
+        if cluster.is_standalone(node) {
+            cluster.return_own_disks();
         }
-        let may_change = cluster.may_change_voter(node);
-        if may_change {
-            cluster.change_voter(node);
-        }
-        nodes.into_iter().for_each(|id| cluster.start(id));
-        if may_change { EndResult::Done } else { EndResult::Incomplete("a voter is catching up") }
     }))
+}
+
+fn take_logs_away(cluster: &mut SimCluster, _target: FaultTarget<'_>) -> BeginResult {
+    cluster.take_metadata_logs_away()?;
+    let fault = Fault::new(Impairment::Nodes(cluster.voters()), "start all controllers without their logs".into());
+    Ok(fault.healed_by(SimCluster::return_own_disks))
 }
 
 fn remove_voter(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {

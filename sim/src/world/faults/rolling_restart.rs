@@ -19,12 +19,12 @@ fn has_rejoined(cluster: &SimCluster, id: i32) -> bool {
     };
     let is_serving =
         || ledger.is_current(broker) && ledger.image.is_active(broker) && !ledger.image.partitions().any(lags);
-    !cluster.has_role(id) || (ledger.has_all_metadata(broker) && (cluster.log_directories(id) == 0 || is_serving()))
+    ledger.has_all_metadata(broker) && (cluster.log_directories(id) == 0 || is_serving())
 }
 
 fn begin(cluster: &mut SimCluster, mut target: FaultTarget<'_>) -> BeginResult {
     let mut nodes = target.take_nodes();
-    nodes.retain(|id| !cluster.is_lost(*id) && cluster.has_role(*id));
+    nodes.retain(|id| !cluster.is_lost(*id));
     if nodes.is_empty() {
         return Err("its nodes are lost");
     }
@@ -40,7 +40,7 @@ pub(super) fn advance(
 ) -> EndResult {
     let Some(id) = roll.node() else { return roll.result().map_or_else(EndResult::Incomplete, |()| EndResult::Done) };
     let node = match id {
-        _ if cluster.is_lost(id) || !cluster.has_role(id) => RolledNode::Gone,
+        _ if cluster.is_lost(id) => RolledNode::Gone,
         _ if roll.is_rejoining() && has_rejoined(cluster, id) => RolledNode::Rejoined,
         _ if cluster.is_up(id) => RolledNode::Running,
         _ if cluster.is_stopping(id) => RolledNode::Stopping,

@@ -1,0 +1,141 @@
+//! Pure. A controller leads exactly while a majority follows it (KIP-595):
+//!
+//! - A term has one leader.
+//! - A leader whose successor is active resigns within `controller.quorum.fetch.timeout.ms`, even if it is cut off.
+//! - No voter gives up on a leader unless one of the two, or their link, is disturbed.
+//! - No leader resigns unless it shuts down, or some voter is disturbed.
+//!
+//! A needless election heals the cluster within a second, so no check of the clients' progress notices one.
+
+use super::{Schedule, overdue};
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use collections::SortedMap;
+use metadata::event::ControllerEvent;
+use protocol::ids::BrokerId;
+
+/// Detects leaders without followers, and elections without a cause.
+pub const INVARIANT: Invariant = Invariant {
+    name: "leadership_follows_majority",
+    description: "161: a term has one leader, which keeps its undisturbed voters and resigns once it is replaced",
+    exempts: ExemptionScope::Nothing,
+    ..Invariant::stateful::<LeadershipFollowsMajority>(&[
+        EventKind::Controller,
+        EventKind::Simulator,
+        EventKind::Exchange,
+    ])
+};
+
+#[derive(Default)]
+struct LeadershipFollowsMajority {
+    schedule: Schedule,
+    /// The longest that a controller waits for another one, in nanoseconds.
+    timeout: Option<u64>,
+    /// The leader of each term, and when it first became active.
+    leaders: SortedMap<u64, (BrokerId, u64)>,
+    /// The term of each controller that has not resigned.
+    active: SortedMap<BrokerId, u64>,
+    /// When the voters last changed or caught up, or a leader got its majority back.
+    changed_at: u64,
+}
+
+impl LeadershipFollowsMajority {
+    fn controller_event(
+        &mut self,
+        ledger: &Ledger,
+        node: BrokerId,
+        event: &ControllerEvent,
+        timeout: u64,
+    ) -> Option<String> {
+        let changed_at = self.changed_at;
+        let calm =
+            |nodes: &[BrokerId]| overdue(ledger, ledger.health.undisturbed_since(nodes).max(changed_at), timeout);
+        match event {
+            ControllerEvent::Activated { term } => {
+                self.active.insert(node, *term);
+                let (first, since) = *self.leaders.entry(*term).or_insert((node, ledger.now));
+                if since < ledger.now {
+                    self.changed_at = ledger.now;
+                }
+                (first != node).then(|| format!("controllers {first} and {node} both lead term {term}"))
+            }
+            ControllerEvent::Resigned { term, is_stopping } => {
+                self.active.remove(&node);
+                let calm = calm(&Vec::from_iter(ledger.health.voters.iter().copied())).filter(|_| !is_stopping)?;
+                Some(format!("controller {node} resigns in term {term}, although the voters have run {calm}"))
+            }
+            ControllerEvent::LeaderTimedOut { term } => {
+                let (leader, _) = self.active.iter().find(|(_, active)| *active == term)?;
+                let calm = calm(&[*leader, node])?;
+                Some(format!(
+                    "voter {node} does not hear from leader {leader} of term {term}, although both have run {calm}"
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    fn deposed_leader(&self, ledger: &Ledger, timeout: u64) -> Option<String> {
+        self.active.iter().find_map(|(node, term)| {
+            let (later, (successor, since)) = self.leaders.range(term + 1..).next()?;
+            let late = overdue(ledger, ledger.health.running_since(*node).max(*since), timeout)?;
+            Some(format!("controller {node} has led term {term} beside {successor} of term {later} {late}"))
+        })
+    }
+}
+
+impl Check for LeadershipFollowsMajority {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        let timeout = *self.timeout.get_or_insert_with(|| {
+            let election = ledger.health.timeout("controller.quorum.election.timeout.ms");
+            ledger.health.timeout("controller.quorum.fetch.timeout.ms").max(2 * election)
+        });
+        if !ledger.catching_up.is_empty() {
+            self.changed_at = ledger.now;
+        }
+        let mut violation = None;
+        match observed.event {
+            AnyEvent::Controller(event) => violation = self.controller_event(ledger, observed.broker, event, timeout),
+            AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
+                self.active.remove(&BrokerId(*broker));
+            }
+            AnyEvent::Simulator(ClusterEvent::QuorumRestored { .. }) => self.leaders.clear(),
+            _ if self.schedule.is_due(ledger) => violation = self.deposed_leader(ledger, timeout),
+            _ => {}
+        }
+        violation.map_or(Ok(()), Err)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{event::Impairment, invariants::fixture::Fixture};
+    use ControllerEvent::{Activated, LeaderTimedOut, Resigned, Voting};
+
+    /// Controller 1 leads term 1 of three voters. Each event follows a minute after the one before.
+    fn holds(impairs: Impairment, events: &[(i32, ControllerEvent)]) -> bool {
+        let fault = ClusterEvent::FaultBegan { id: 1, kind: "partition", what: String::new(), impairs };
+        let mut fixture = Fixture::new(INVARIANT).cluster().inject(fault);
+        for (node, event) in [(1, Voting), (2, Voting), (3, Voting), (1, Activated { term: 1 })].iter().chain(events) {
+            fixture = fixture.observe(*node, AnyEvent::Controller(event)).wait(60);
+        }
+        fixture.inject(ClusterEvent::Healed).verdict.is_ok()
+    }
+
+    #[test]
+    fn check_fails_when_leader_loses_voter_or_resigns_without_cause() {
+        let (timed_out, resigned) =
+            ([(2, LeaderTimedOut { term: 1 })], [(1, Resigned { term: 1, is_stopping: false })]);
+        assert!(holds(Impairment::Link(1, 2), &timed_out) && !holds(Impairment::Nodes(vec![3]), &timed_out));
+        assert!(holds(Impairment::Link(1, 2), &resigned) && !holds(Impairment::Nodes(vec![4]), &resigned));
+    }
+
+    #[test]
+    fn check_fails_when_two_controllers_lead() {
+        let (cut, paused) = (|| Impairment::Cut(vec![1], vec![(1, 2), (1, 3)]), || Impairment::Nodes(vec![1]));
+        assert!(holds(cut(), &[(1, Resigned { term: 1, is_stopping: false }), (2, Activated { term: 2 })]));
+        assert!(holds(paused(), &[(2, Activated { term: 2 })]) && !holds(cut(), &[(2, Activated { term: 2 })]));
+        assert!(!holds(paused(), &[(2, Activated { term: 1 })]));
+    }
+}

@@ -1,0 +1,43 @@
+//! Pure. No controller founds a quorum once the cluster has metadata, whichever logs are lost and whoever is silent. An
+//! operator can found a second one with `format --standalone`, and no broker of the first may then appear in it.
+//! `metadata_prefixes_agree` checks the other direction: that no node applies a record of the second.
+
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use metadata::event::ControllerEvent;
+
+/// Detects a second founding, and two quorums that mix.
+pub const INVARIANT: Invariant = Invariant {
+    name: "quorum_is_founded_once",
+    description: "160: only an operator founds a second quorum, and no broker of the first one joins it",
+    exempts: ExemptionScope::Nothing,
+    ..Invariant::stateless(&[EventKind::Controller, EventKind::Simulator], check)
+};
+
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let (node, end) = (observed.broker, ledger.image.offset());
+    match observed.event {
+        AnyEvent::Controller(ControllerEvent::Founded) if end.0 > 0 => {
+            Err(format!("controller {node} founds a quorum, although the cluster has committed {end} metadata records"))
+        }
+        AnyEvent::Simulator(ClusterEvent::JoinedSecondQuorum { broker }) => {
+            Err(format!("broker {broker} is registered in the second quorum of controller {node}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::Fixture;
+
+    #[test]
+    fn check_fails_when_cluster_is_founded_again_or_broker_joins_second_quorum() {
+        let found = |fixture: Fixture| fixture.observe(1, AnyEvent::Controller(&ControllerEvent::Founded));
+        let cluster = || found(Fixture::new(INVARIANT)).cluster();
+        assert_eq!(cluster().verdict, Ok(()));
+        assert!(found(cluster()).verdict.is_err());
+        assert!(cluster().inject(ClusterEvent::JoinedSecondQuorum { broker: 2 }).verdict.is_err());
+    }
+}
