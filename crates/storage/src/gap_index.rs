@@ -156,6 +156,13 @@ impl GapIndex {
         self.last.as_ref().map(PlacedBatch::checksum)
     }
 
+    /// Returns whether the stored index is that of a segment that a gap follows, and whose last batch has this checksum.
+    pub fn ends_with(&self, stem: &str, last_batch: Option<u32>) -> Result<bool, LogError> {
+        let Some(checksum) = last_batch else { return Ok(!self.is_stored()) };
+        let GapEntries(entries) = self.entries(stem, 0..u64::MAX)?;
+        Ok(entries.last().is_some_and(|last| last.checksum == checksum && last.successor == NO_SUCCESSOR))
+    }
+
     /// Returns the size of the in-memory entries, in bytes.
     pub fn bytes_in_memory(&self) -> u64 {
         (self.entries.len() * ENTRY_BYTES) as u64

@@ -102,8 +102,8 @@ pub struct Log {
     pub(crate) unconfirmed_batch: Option<BatchHeader>,
     /// Whether the directory has the marker file for a log that stands in for a missing one.
     pub(crate) is_placeholder: bool,
-    /// Whether the directory has the marker file for a truncation since the recovery point was checkpointed.
-    pub(crate) is_truncated: bool,
+    /// The offset in the marker file for the truncations since the recovery point was checkpointed.
+    pub(crate) truncated_to: Option<Offset>,
     /// The base offset of the last truncated segment. Its new length is durable once the recovery point reaches this.
     pub(crate) truncated_segment: Option<Offset>,
     /// The offset below which the log is known to be compacted.
@@ -458,6 +458,10 @@ impl Log {
         let indexes = self.offline_on_error(written)?;
         let snapshot = self.write_snapshot();
         self.offline_on_error(snapshot)?;
+        // A copy inherits the checkpointed recovery point of the log that it replaces, which may be longer.
+        if self.directory.ends_with(crate::directory::FUTURE_SUFFIX) {
+            self.mark_truncated(self.log_end_offset())?;
+        }
         self.durability.dir_changed();
         let from = self.durability.recovery_point();
         let segments = self

@@ -17,7 +17,8 @@ pub(crate) enum Marker {
     /// The log was created in place of one in a missing log directory, and has had no leader since.
     Placeholder,
     /// The last segment's new length may not be durable, and the checkpointed recovery point may be above its durable part.
-    Truncated,
+    /// The records below this offset are not affected.
+    Truncated(Offset),
     /// The next start must recover and verify the whole log, even after a clean shutdown.
     Unrecovered,
 }
@@ -25,8 +26,11 @@ pub(crate) enum Marker {
 impl Marker {
     /// Parses a file name.
     pub fn parse(name: &str) -> Option<Self> {
+        if let Some(offset) = name.strip_suffix(".truncated") {
+            return Some(Self::Truncated(Offset(offset.parse().ok()?)));
+        }
         let Some(numbers) = name.strip_suffix(".compaction") else {
-            let plain = [Self::Compacted, Self::Placeholder, Self::Truncated, Self::Unrecovered];
+            let plain = [Self::Compacted, Self::Placeholder, Self::Truncated(Offset::ZERO), Self::Unrecovered];
             return plain.into_iter().find(|marker| marker.name() == name);
         };
         let [compacted, expired, id] = numbers.split('-').collect::<Vec<_>>()[..] else { return None };
@@ -41,7 +45,8 @@ impl Marker {
                 format!("{compacted_below}-{}-{:x}.compaction", expiry.below, expiry.id)
             }
             Self::Placeholder => "placeholder".to_owned(),
-            Self::Truncated => "truncated".to_owned(),
+            Self::Truncated(Offset::ZERO) => "truncated".to_owned(),
+            Self::Truncated(offset) => format!("{offset}.truncated"),
             Self::Unrecovered => "unrecovered".to_owned(),
         }
     }

@@ -119,7 +119,7 @@ pub(crate) fn empty(
         is_read_only: false,
         unconfirmed_batch: None,
         is_placeholder: false,
-        is_truncated: false,
+        truncated_to: None,
         truncated_segment: None,
         first_dirty_offset: Offset::ZERO,
         truncations: Arc::new(AtomicU64::new(0)),
@@ -244,6 +244,8 @@ struct LogLoader {
     recovery_point: Offset,
     /// The offset below which all records are known to be synced.
     synced_below: Offset,
+    /// The end of the lost segments at the start of the log, or zero.
+    lost_below: Offset,
     is_clean: bool,
     /// Whether Kafka created the log, which records nowhere whether it has been compacted.
     is_from_kafka: bool,
@@ -292,6 +294,7 @@ impl LogLoader {
             log_start_offset,
             recovery_point,
             synced_below,
+            lost_below: Offset::ZERO,
             is_clean: recovery == RecoveryMode::Clean,
             is_from_kafka,
             gaps: config.compacts || is_from_kafka,
@@ -311,13 +314,17 @@ impl LogLoader {
         self.markers.contains(&marker)
     }
 
+    fn truncated_to(&self) -> Option<Offset> {
+        self.markers.iter().filter_map(|marker| if let Marker::Truncated(to) = marker { Some(*to) } else { None }).min()
+    }
+
     fn load(mut self, scans_all: bool) -> Result<LoadedLog, LogError> {
         let mut bases = self.find_segments()?;
         self.drop_deleted(&mut bases, self.log_start_offset)?;
         let stored = self.read_epochs()?;
         self.restore_first_segment(&mut bases, stored.as_ref())?;
-        if self.has(Marker::Truncated) && !self.is_clean {
-            self.synced_below = self.synced_below.min(bases[bases.len() - 1]);
+        if let Some(to) = self.truncated_to().filter(|_| !self.is_clean) {
+            self.synced_below = self.synced_below.min(to.max(bases[bases.len() - 1]));
         }
         let scans_all = scans_all || self.has(Marker::Unrecovered);
         if !scans_all {
@@ -373,8 +380,8 @@ impl LogLoader {
             gaps: self.gaps,
             compaction: compaction.max().unwrap_or_default(),
             is_placeholder: self.has(Marker::Placeholder),
-            is_truncated: self.has(Marker::Truncated),
-            truncated_segment: self.has(Marker::Truncated).then_some(active_base),
+            truncated_to: self.truncated_to(),
+            truncated_segment: self.truncated_to().map(|_| active_base),
             first_dirty_offset: start,
             truncations: Arc::new(AtomicU64::new(0)),
             undecodable_logged: Arc::new((-1).into()),
@@ -382,7 +389,7 @@ impl LogLoader {
         if log.epochs != *stored {
             log.durability.set_epochs(&log.epochs);
         }
-        if log.is_truncated && !self.is_clean {
+        if log.truncated_to.is_some() && !self.is_clean {
             log.durability.truncated(active_base);
         }
         self.unsynced
@@ -432,7 +439,8 @@ impl LogLoader {
     }
 
     /// Creates an empty segment in place of lost ones at the start of the log. The log started at the checkpointed log
-    /// start offset or at its first leader epoch, whichever is later.
+    /// start offset or at its first leader epoch, whichever is later. That segment has no index, unlike one that has
+    /// rolled, so later starts do not take it for a torn write.
     fn restore_first_segment(
         &mut self,
         bases: &mut Vec<Offset>,
@@ -442,9 +450,17 @@ impl LogLoader {
             epochs.and_then(|epochs| epochs.entries().first()).map(|it| it.start_offset.max(self.log_start_offset));
         if bases.first().is_none_or(|first| start.is_some_and(|start| start < *first)) {
             bases.insert(0, start.unwrap_or(Offset::ZERO));
+            let stem = stem(&self.directory, bases[0]);
+            suffixes().try_for_each(|suffix| remove_if_present(&self.disk, &format!("{stem}.{suffix}")))?;
+            self.transaction_indexes.remove(&bases[0]);
             Segment::open(&self.disk, &self.directory, bases[0], OpenMode::CreateNew, self.now)?;
-            self.synced_below = self.synced_below.max(bases.get(1).copied().unwrap_or(Offset::ZERO));
             self.dir_changed = true;
+        }
+        if let [first, second, ..] = bases[..]
+            && !self.disk.exists(&format!("{}.index", stem(&self.directory, first)))
+            && Segment::open(&self.disk, &self.directory, first, OpenMode::Existing, self.now)?.size == 0
+        {
+            (self.lost_below, self.synced_below) = (second, self.synced_below.max(second));
         }
         Ok(())
     }
@@ -455,13 +471,13 @@ impl LogLoader {
             let end_offset = bases[at + 1];
             let mut segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
             let is_open = segment.open_indexes(&self.disk, end_offset, self.gaps)?;
-            if !is_open || !self.is_contiguous(segment.end_offset, end_offset) {
+            if !is_open || !self.is_contiguous(&segment, end_offset)? {
                 runtime::reachable!("log recovery rebuilt an index of a closed segment");
                 tracing::warn!(path = segment.path("index"), "index is missing or corrupt: rebuilding it");
                 let size = segment.file.len().map_err(|error| LogError::io("measure", segment.path("log"), error))?;
                 segment.size = size;
                 segment.rebuild_indexes(self.config.index_interval_bytes)?;
-                if !self.is_contiguous(segment.end_offset, end_offset) {
+                if !self.is_contiguous(&segment, end_offset)? {
                     return Err(corrupt(segment.stem(), size, "the segment does not end where the next one starts"));
                 }
                 self.open_transaction_index(&mut segment)?;

@@ -9,12 +9,13 @@ pub(crate) use validation::BatchConstraints;
 
 use crate::{batch_reader::BatchReader, gap_index::GapEntries, leader_epochs::LeaderEpochs, segment::Damage};
 use protocol::{
+    compression::Compression,
     ids::Offset,
     record_batch::{BatchError, BatchHeader, HEADER_BYTES, MAGIC_AT, check_crc},
 };
 use runtime::disk::File;
 use std::{io, ops::Range};
-use validation::{is_one_bit_off, validate_header};
+use validation::{are_records, flipped_byte, validate_header};
 
 /// The read size of a scan, in bytes.
 const SCAN_BYTES: usize = 1 << 20;
@@ -39,9 +40,12 @@ pub(crate) struct SegmentFacts {
     pub gap_entries: GapEntries,
     /// The positions in the offset index.
     pub indexed: Vec<u64>,
-    /// The leader epochs, which are complete below `epochs_below`.
+    /// The leader epochs, which are complete below `synced_below`.
     pub epochs: LeaderEpochs,
-    pub epochs_below: Offset,
+    /// Whether they are those of the running log. A checkpoint may be from another time than the segment.
+    pub are_epochs_current: bool,
+    /// The offset below which no write is torn.
+    pub synced_below: Offset,
     /// The header of the first batch of the next segment.
     pub following: Option<BatchHeader>,
 }
@@ -98,22 +102,33 @@ impl SegmentScanner {
     /// reads as zeros because it never reached the device (as in `isTornEntry` of etcd's write-ahead log).
     pub fn is_torn(&mut self, damage: &Damage) -> io::Result<bool> {
         let Range { start, end } = damage.positions;
-        let first = BatchHeader::parse(self.bytes(start..end.min(start + HEADER_BYTES as u64))?);
+        let first = BatchHeader::parse(self.bytes(start..end.min(start + HEADER_BYTES as u64))?).ok();
         let is_incomplete =
-            end - start < HEADER_BYTES as u64 || first.is_ok_and(|first| start + first.size() as u64 > end);
+            end - start < HEADER_BYTES as u64 || first.is_some_and(|first| start + first.size() as u64 > end);
         if damage.offsets.is_empty() || end == self.size && is_incomplete && self.only_batch(damage)?.is_none() {
             return Ok(true);
         }
+        let has_gaps = self.facts.expected.allow_gaps;
+        // The first batch after an offset gap may reach the device before the marker file that allows gaps.
+        let fits_after_gap =
+            |first: BatchHeader| first.base_offset > damage.offsets.start && first.next_offset() <= damage.offsets.end;
+        if !has_gaps && first.is_some_and(fits_after_gap) {
+            return Ok(true);
+        }
         // The CRC tells zeros that a producer wrote from lost ones.
-        let matching = self.damaged_header(start)?.filter(|(_, matches_crc)| *matches_crc);
-        let written_to = start + matching.map_or(0, |(header, _)| header.size() as u64);
-        let offset = damage.offsets.start.0.to_be_bytes();
-        let (mut at, has_gaps) = (start, self.facts.expected.allow_gaps);
+        let (written_to, flipped) = match self.damaged_header(start)? {
+            Some((header, Some(flipped))) => (start + header.size() as u64, start + flipped),
+            _ => (start, start),
+        };
+        let offset_max = if has_gaps { damage.offsets.end } else { damage.offsets.start };
+        let mut at = start;
         while at < end {
             let sector_end = (at + 1).next_multiple_of(SECTOR_BYTES).min(self.size);
             let bytes = self.bytes(at..sector_end)?;
-            let is_written =
-                if at == start { !has_gaps && offset.starts_with(bytes) } else { sector_end <= written_to };
+            let is_written = match at == start {
+                true => offset_max.0.to_be_bytes().starts_with(bytes),
+                false => sector_end.min(end) <= written_to && !(at..sector_end).contains(&flipped),
+            };
             if !is_written && bytes.iter().all(|byte| *byte == 0) {
                 return Ok(true);
             }
@@ -150,7 +165,8 @@ impl SegmentScanner {
         let next_epoch = next.map(|next| next.leader_epoch);
         let is_epoch_wrong = match listed {
             Some(listed) if listed == header.leader_epoch => false,
-            Some(_) if header.base_offset < self.facts.epochs_below => next_epoch != Some(header.leader_epoch),
+            Some(_) if self.facts.are_epochs_current => true,
+            Some(_) if header.base_offset < self.facts.synced_below => next_epoch != Some(header.leader_epoch),
             _ => next_epoch.is_some_and(|next| next < header.leader_epoch),
         };
         Ok(if is_epoch_wrong { Err(format!("unexpected leader epoch {}", header.leader_epoch)) } else { checked })
@@ -162,7 +178,7 @@ impl SegmentScanner {
         // Where the skipped batches end, by their offset ranges and by their record counts.
         let mut ends = [expected.offset; 2];
         loop {
-            let skipped = self.damaged_header(position)?.map(|(header, _)| header);
+            let (skipped, flipped) = self.damaged_header(position)?.unzip();
             let indexed = self.facts.indexed.iter().copied().find(|indexed| *indexed > position);
             let by_length = skipped.map(|header| position + header.size() as u64);
             let Some(next) = by_length.into_iter().chain(indexed).min().filter(|next| *next < self.size) else {
@@ -174,10 +190,11 @@ impl SegmentScanner {
                     [ends[0].plus(i64::from(header.last_offset_delta) + 1), ends[1].plus(header.record_count.into())];
             }
             let Ok(header) = self.verify(position, &expected)? else { continue };
-            // The damage may reach into the base offset of this batch.
+            // The damage may reach into the base offset of this batch, unless it is one bit of the previous one.
             let after = position + header.size() as u64;
             let following = self.reader.header(after)?.ok().map(|following| following.base_offset);
             if ends.contains(&header.base_offset)
+                || self.facts.expected.allow_gaps && flipped.flatten().is_some() && by_length == Some(position)
                 || following.or(expected.next.filter(|_| after == self.size)) == Some(header.next_offset())
                 || self.facts.gap_entries.confirms(&header, position)
             {
@@ -186,9 +203,9 @@ impl SegmentScanner {
         }
     }
 
-    /// Returns the header of an invalid batch with the length that it was written with, and whether the CRC confirms
-    /// that at most one bit has flipped. Returns `None` if the length is unknown.
-    fn damaged_header(&mut self, position: u64) -> io::Result<Option<(BatchHeader, bool)>> {
+    /// Returns the header of an invalid batch with the length that it was written with, or `None` if that is unknown.
+    /// If the CRC confirms that at most one bit has flipped, also returns its byte, or 0 if the CRC does not cover it.
+    fn damaged_header(&mut self, position: u64) -> io::Result<Option<(BatchHeader, Option<u64>)>> {
         let room = self.size - position;
         let Some(&stored) =
             self.bytes(position..position + room.min(HEADER_BYTES as u64))?.first_chunk::<HEADER_BYTES>()
@@ -201,9 +218,10 @@ impl SegmentScanner {
             let size = header.size() as u64;
             match self.reader.check_crc(position, &header)? {
                 Err(BatchError::BadCrc { stored, computed }) => {
-                    as_stored = Some((header, size <= ONE_BIT_BYTES_MAX && is_one_bit_off(stored, computed, size)));
+                    let flipped = (size <= ONE_BIT_BYTES_MAX).then(|| flipped_byte(stored, computed, size));
+                    as_stored = Some((header, flipped.flatten()));
                 }
-                _ => return Ok(Some((header, true))),
+                _ => return Ok(Some((header, Some(0)))),
             }
         }
         for (byte, bit) in LENGTH_AT.chain([MAGIC_AT]).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
@@ -212,13 +230,27 @@ impl SegmentScanner {
             let Some(header) = parse(&bytes) else { continue };
             let end = position + header.size() as u64;
             let is_boundary = end == self.size || self.reader.has_header_at(end)?;
-            if is_boundary && self.reader.check_crc(position, &header)?.is_ok() {
-                return Ok(Some((header, true)));
+            let is_shorter = BatchHeader::parse(&stored).is_ok_and(|stored| header.size() < stored.size());
+            if is_boundary
+                && self.reader.check_crc(position, &header)?.is_ok()
+                && (!is_shorter || self.is_whole(position, &header)?)
+            {
+                return Ok(Some((header, Some(0))));
             }
         }
         // A length that starts in a lost sector may have become shorter, and then leads into the records.
         let in_first_sector = (position.next_multiple_of(SECTOR_BYTES) - position) as usize;
         let is_length_torn = (LENGTH_AT.start + 1..LENGTH_AT.end).contains(&in_first_sector);
-        Ok(as_stored.filter(|(_, matches_crc)| *matches_crc || !is_length_torn))
+        Ok(as_stored.filter(|(_, flipped)| flipped.is_some() || !is_length_torn))
+    }
+
+    /// Returns whether a batch with a matching CRC is more than the start of a torn one. A producer can give the start
+    /// of its batch the CRC of the whole, and put a forged batch behind it.
+    fn is_whole(&mut self, position: u64, header: &BatchHeader) -> io::Result<bool> {
+        if self.facts.expected.offset < self.facts.synced_below {
+            return Ok(true);
+        }
+        let records = self.bytes(position + HEADER_BYTES as u64..position + header.size() as u64)?;
+        Ok(header.compression() == Some(Compression::None) && are_records(records, header.record_count))
     }
 }

@@ -384,7 +384,7 @@ impl Segment {
     pub fn read(&self, span: &BatchSpan) -> Result<Vec<u8>, LogError> {
         let mut bytes = vec![0; (span.end - span.position) as usize];
         let read = self.file.read_exact_at(&mut bytes, span.position);
-        read.map_err(|error| LogError::io("read", self.path("log"), error))?;
+        crate::log::read(read, &self.stem, span.position)?;
         Ok(bytes)
     }
 

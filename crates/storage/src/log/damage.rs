@@ -67,7 +67,10 @@ pub struct SegmentScrub {
     /// Whether offsets after the last batch are lost, rather than removed by compaction.
     ends_with_batch: bool,
     gap_index: GapIndex,
+    /// The positions in the offset index, unless they are in its file.
     indexed: Option<Vec<u64>>,
+    /// The positions after the damage that is already known.
+    resumed: Vec<u64>,
     epochs: LeaderEpochs,
 }
 
@@ -87,14 +90,17 @@ impl SegmentScrub {
         let failed = |error: io::Error| LogError::io("read", format!("{}.log", self.stem), error);
         let size = self.file.len().map_err(failed)?.min(self.size);
         let Range { start, end } = self.offsets;
+        let mut indexed =
+            self.indexed.unwrap_or_else(|| OffsetIndex::read_positions(&self.disk, &format!("{}.index", self.stem)));
+        indexed.extend(self.resumed);
+        indexed.sort_unstable();
         let facts = SegmentFacts {
             expected: BatchConstraints::at_start(start, Some(end), self.has_gaps),
             gap_entries: self.gap_index.entries(&self.stem, 0..size)?,
-            indexed: self
-                .indexed
-                .unwrap_or_else(|| OffsetIndex::read_positions(&self.disk, &format!("{}.index", self.stem))),
+            indexed,
             epochs: self.epochs,
-            epochs_below: end,
+            are_epochs_current: true,
+            synced_below: end,
             following: None,
         };
         let mut scanner = SegmentScanner::new(self.file, size, facts);
@@ -162,7 +168,8 @@ impl Log {
             has_gaps: self.gaps,
             ends_with_batch: !self.gaps || segment.check_intact(segment.end_offset.plus(-1)).is_err(),
             gap_index: segment.gap_index.clone(),
-            indexed: segment.resume_positions(),
+            indexed: segment.offset_index.positions(),
+            resumed: segment.damage.iter().map(|damage| damage.positions.end).collect(),
             epochs: self.epochs.clone(),
         })
     }
@@ -182,7 +189,7 @@ impl Log {
     pub fn read_for_copy(&self, offsets: Range<Offset>, max_bytes: usize) -> Result<Option<LogSlice>, ReadError> {
         let found = self.read_slice(offsets.clone(), max_bytes, true, |_, _| false)?;
         match found.slice.is_empty() {
-            true => Ok(self.read_one(offsets.start, Offset(i64::MAX))?),
+            true => Ok(self.read_first(offsets)?),
             false => Ok(Some(found)),
         }
     }
@@ -202,7 +209,10 @@ impl Log {
         }
         let mut log = recovery::reopen(self, now)?;
         log.log_start_offset = self.log_start_offset.clamp(log.log_start_offset, log.log_end_offset());
-        log.epochs.truncate_from_start(log.log_start_offset);
+        if log.epochs.truncate_from_start(log.log_start_offset) {
+            log.store_epochs();
+        }
+        log.producers.remove_transactions_below(log.log_start_offset);
         log.recovery_point_stored(self.durability.recovery_point_max());
         *self = log;
         Ok(())

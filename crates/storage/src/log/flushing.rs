@@ -15,14 +15,18 @@ impl Log {
     pub fn recovery_point_stored(&mut self, stored: Offset) {
         self.durability.recovery_point_stored(stored);
         if self.recovery_point() < stored
-            && let Err(error) = self.mark_truncated()
+            && self.truncated_to.is_none()
+            && let Err(error) = self.mark_truncated(self.recovery_point())
         {
             tracing::warn!(%error, "failed to create the truncation marker file");
         }
         let is_checkpoint_valid = self.durability.recovery_point() >= self.durability.recovery_point_max();
-        if self.is_truncated && is_checkpoint_valid && !self.has_unsynced_truncation() {
-            match Marker::Truncated.remove(&self.disk, &self.directory) {
-                Ok(()) => self.is_truncated = false,
+        if let Some(to) = self.truncated_to
+            && is_checkpoint_valid
+            && !self.has_unsynced_truncation()
+        {
+            match Marker::Truncated(to).remove(&self.disk, &self.directory) {
+                Ok(()) => self.truncated_to = None,
                 Err(error) => {
                     tracing::warn!(%error, "failed to delete the truncation marker file: the next start rewrites the last segment")
                 }
@@ -34,7 +38,7 @@ impl Log {
     /// are not durable, although the checkpoint covers them.
     pub(crate) fn mark_if_below_checkpoint(&mut self) -> Result<(), LogError> {
         match self.log_end_offset() < self.durability.recovery_point_max() {
-            true => self.mark_truncated(),
+            true => self.mark_truncated(self.log_end_offset()),
             false => Ok(()),
         }
     }
@@ -44,12 +48,15 @@ impl Log {
         self.truncated_segment.is_some_and(|base_offset| self.durability.recovery_point() < base_offset)
     }
 
-    pub(super) fn mark_truncated(&mut self) -> Result<(), LogError> {
-        if self.is_truncated {
-            return Ok(());
-        }
-        match Marker::Truncated.create(&self.disk, &self.directory) {
-            Ok(_) => self.is_truncated = true,
+    /// Records that the checkpointed recovery point says nothing about the records from `to` on.
+    pub(super) fn mark_truncated(&mut self, to: Offset) -> Result<(), LogError> {
+        let marked = match self.truncated_to {
+            Some(old) if old <= to => return Ok(()),
+            Some(old) => Marker::Truncated(to).replace(Marker::Truncated(old), &self.disk, &self.directory),
+            None => Marker::Truncated(to).create(&self.disk, &self.directory).map(drop),
+        };
+        match marked {
+            Ok(()) => self.truncated_to = Some(to),
             // Truncation must succeed on a full disk.
             Err(error) if error.is_disk_full() => tracing::warn!(%error, "failed to create the truncation marker file"),
             Err(error) => return Err(error),

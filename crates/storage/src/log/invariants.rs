@@ -53,7 +53,7 @@ mod tests {
             log.append_as_leader(&mut batch, &headers, LeaderEpoch(0), now).unwrap();
             assert!(log.roll(now).unwrap());
             violate(&mut log);
-            log.assign_epoch(LeaderEpoch(1), Offset(1)).await.unwrap();
+            log.assign_epoch(LeaderEpoch(1)).unwrap();
         });
     }
 

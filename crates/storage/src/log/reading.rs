@@ -15,7 +15,7 @@ use crate::{
 };
 use protocol::{
     ids::Offset,
-    record_batch::{BatchHeader, HEADER_BYTES, check_crc},
+    record_batch::{HEADER_BYTES, check_crc},
 };
 use runtime::disk::{File, FileSlice};
 use std::{io, ops::Range, sync::Arc};
@@ -49,6 +49,7 @@ struct SliceMetadata {
     end: BatchBoundary,
     /// The leader epochs in which the batches were written.
     epochs: Vec<EpochEntry>,
+    has_gaps: bool,
     gap_index: GapIndex,
     /// The previous batch, if there appears to be an offset gap between it and the first batch.
     before: Option<PreviousBatch>,
@@ -66,25 +67,12 @@ struct PreviousBatch {
 impl PreviousBatch {
     /// Verifies the batch's offset range. If that is corrupt, the batch may contain the requested offset.
     fn check(&self) -> Result<(), LogError> {
-        let Self { stem, file, span, .. } = self;
+        let Self { stem, file, span, gap_index } = self;
         let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
         let (header, bytes) = read_valid(reader.batch(span.position), stem, span.position)?;
         check_crc(&header, bytes).map_err(|error| corrupt(stem, span.position, error))?;
-        self.check_base_offset(&header)
-    }
-
-    /// Verifies the base offset against the gap index. Reads only the header.
-    fn check_header(&self) -> Result<(), LogError> {
-        let Self { stem, file, span, .. } = self;
-        let mut reader = BatchReader::new(file.clone(), span.end, HEADER_BYTES);
-        let header = read_valid(reader.header(span.position), stem, span.position)?;
-        self.check_base_offset(&header)
-    }
-
-    fn check_base_offset(&self, header: &BatchHeader) -> Result<(), LogError> {
-        let Self { stem, span, gap_index, .. } = self;
         let gap_entries = gap_index.entries(stem, span.position..span.end)?;
-        gap_entries.check(header, span.position).map_err(|reason| corrupt(stem, span.position, reason))
+        gap_entries.check(&header, span.position).map_err(|reason| corrupt(stem, span.position, reason))
     }
 }
 
@@ -159,6 +147,9 @@ impl LogSlice {
                 return Err(corrupt(at, format!("offset {} where {offset} was expected", header.base_offset)));
             }
             advance(at, offset);
+            if header.base_offset > offset && !expected.has_gaps {
+                return Err(corrupt(at, format!("offset {} follows {offset}", header.base_offset)));
+            }
             gap_entries.check(&header, at).map_err(|reason| corrupt(at, reason))?;
             let (_, bytes) = read_valid(reader.batch(at), &expected.stem, at)?;
             runtime::mutated!("unchecked-reads", check_crc(&header, bytes), Ok(()))
@@ -264,7 +255,7 @@ impl Log {
         if from >= bound || from == log_end_offset || max_bytes == 0 && !at_least_one {
             return Ok(empty(segment, from));
         }
-        let Some((segment, start, before)) = self.first_batch(from)? else { return Ok(empty(segment, from)) };
+        let Some((segment, start, before)) = self.first_batch(from..bound)? else { return Ok(empty(segment, from)) };
         let intact = segment.intact_end(start.position);
         let (stop, stop_offset) = if bound >= intact.offset {
             (intact.position, intact.offset)
@@ -303,7 +294,12 @@ impl Log {
     /// # Errors
     /// On an I/O error, or if the batch cannot be located.
     pub fn read_one(&self, from: Offset, bound: Offset) -> Result<Option<LogSlice>, LogError> {
-        let found = self.first_batch(from)?.filter(|(_, span, _)| span.next_offset <= bound);
+        Ok(self.read_first(from..bound)?.filter(|found| found.next_offset <= bound))
+    }
+
+    /// Reads the batch that [`Self::first_batch`] finds.
+    pub(super) fn read_first(&self, offsets: Range<Offset>) -> Result<Option<LogSlice>, LogError> {
+        let found = self.first_batch(offsets)?;
         Ok(found.map(|(segment, BatchSpan { base_offset, next_offset, position, end }, before)| LogSlice {
             slice: FileSlice { file: segment.file.clone(), position, length: end - position },
             base_offset,
@@ -329,6 +325,7 @@ impl Log {
             stem: segment.stem().clone(),
             end,
             epochs,
+            has_gaps: self.gaps,
             gap_index: segment.gap_index.slice(positions),
             before,
         })
@@ -341,12 +338,15 @@ impl Log {
     }
 
     /// Finds the batch that contains `offset`. If the offset is in a compaction gap, returns the next batch and the one
-    /// before the gap. Returns `None` if the gap extends to the log end.
+    /// before the gap. Returns `None` if the gap extends to the end of the segments that start below `bound`.
     #[expect(clippy::type_complexity, reason = "both callers destructure the tuple")]
-    fn first_batch(&self, offset: Offset) -> Result<Option<(&Segment, BatchSpan, Option<PreviousBatch>)>, LogError> {
+    fn first_batch(
+        &self,
+        Range { start: offset, end: bound }: Range<Offset>,
+    ) -> Result<Option<(&Segment, BatchSpan, Option<PreviousBatch>)>, LogError> {
         let at = self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
         let mut before = None;
-        for segment in &self.segments[at..] {
+        for segment in self.segments[at..].iter().take_while(|it| it.base_offset <= offset || it.base_offset < bound) {
             segment.check_intact(offset.max(segment.base_offset))?;
             let found = segment.look_up(offset.max(segment.base_offset))?;
             let previous_batch = |span: BatchSpan| PreviousBatch {
@@ -357,12 +357,15 @@ impl Log {
             };
             before = found.previous.map(previous_batch).or(before);
             if let Some(span) = found.span {
+                if span.base_offset > offset.max(self.segments[0].base_offset) && !self.gaps {
+                    break;
+                }
                 return Ok(Some((segment, span, before.filter(|_| span.base_offset > offset))));
             }
         }
         if self.gaps {
-            // No later slice will be verified, so check here that the last batch's base offset is intact.
-            before.as_ref().map_or(Ok(()), PreviousBatch::check_header)?;
+            // No later slice will be verified, so check here that the last batch's offsets are intact.
+            before.as_ref().map_or(Ok(()), PreviousBatch::check)?;
             return Ok(None);
         }
         let path = self.segments[at].path("log");

@@ -10,7 +10,7 @@ use crate::{
     event::LogEvent,
     producer_state::ProducerState,
     recovery,
-    segment::{Segment, corrupt, stem, suffixes},
+    segment::{BatchBoundary, BatchLookup, Segment, corrupt, stem, suffixes},
     stray::StrayCopy,
 };
 use protocol::ids::{Offset, WallMillis};
@@ -48,10 +48,12 @@ impl Log {
         let mut truncated = self.segments.iter().filter(|segment| segment.end_offset > offset);
         let removes_markers = truncated.any(|segment| segment.transaction_index.has_markers());
         // Without the marker, recovery would take what the recovery point and the snapshots still cover for damage.
-        let marked = self.mark_truncated();
+        let marked = self.mark_truncated(offset);
         let truncation = marked.and_then(|()| self.truncate_segments(offset));
         let (truncation, removed) = self.offline_on_error(truncation)?;
         let to = self.log_end_offset();
+        let marked = self.mark_truncated(to);
+        self.offline_on_error(marked)?;
         if self.epochs.truncate_from_end(runtime::mutated!("epochs-kept-on-truncation", to, Offset(i64::MAX))) {
             self.store_epochs();
         }
@@ -87,16 +89,29 @@ impl Log {
         for segment in removed.iter().rev() {
             self.remove_files_of(segment)?;
         }
-        let (size, was_closed) = (self.active().size, !removed.is_empty());
-        match self.truncate_active(offset, was_closed) {
+        let (verified, was_closed) = (self.verified_cut(offset), !removed.is_empty());
+        let end = *verified.as_ref().unwrap_or(&BatchBoundary { position: self.active().size, offset });
+        match verified.and_then(|_| self.truncate_active(offset, was_closed)) {
             Err(error) if error.is_corruption() => {
                 tracing::error!(directory = self.directory, %error, "log truncation found damage");
-                let active = self.active_mut();
-                (active.size, active.end_offset) = (size, offset);
+                self.active_mut().hide_from(end);
                 self.make_read_only().map(|()| (None, true))
             }
             truncation => Ok((truncation?, was_closed)),
         }
+    }
+
+    /// Returns where the last segment ends without the batches from `offset` on. A damaged header could make an earlier
+    /// batch pass for the first of them.
+    fn verified_cut(&self, offset: Offset) -> Result<BatchBoundary, LogError> {
+        let active = self.active();
+        self.read_first(offset..active.end_offset)?.map_or(Ok(()), |first| first.check())?;
+        let BatchLookup { span, previous } = active.look_up(offset)?;
+        let end = span.map(|span| span.base_offset).filter(|base| *base <= offset);
+        Ok(BatchBoundary {
+            position: span.map_or(active.size, |span| span.position),
+            offset: end.or(previous.map(|span| span.next_offset)).unwrap_or(active.base_offset),
+        })
     }
 
     /// Truncates the last segment in memory, and returns its file with the new length.

@@ -73,19 +73,23 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Returns whether a segment may start at `base` if the previous one ends at `end`. A gap between them is rejected
-    /// above the recovery point, where the data may never have been durable, and if it contains an orphaned index file,
-    /// which indicates a lost segment.
-    pub(super) fn is_contiguous(&self, end: Offset, base: Offset) -> bool {
+    /// Returns whether a segment may start at `base` after the batches of `previous`. A gap between them is rejected if
+    /// it contains an orphaned index file, which indicates a lost segment. Above the recovery point, where data may never
+    /// have been durable, the gap index must confirm it.
+    pub(super) fn is_contiguous(&self, previous: &Segment, base: Offset) -> Result<bool, LogError> {
+        let (end, stem) = (previous.end_offset, previous.stem());
         // Kafka does not delete gregor's own files when it deletes a segment.
         let is_lost = |(index_base, path): &(Offset, String)| {
             (end..base).contains(index_base) && !path.ends_with(GAP_INDEX) && !path.ends_with(TXN_CHECKSUM)
         };
-        if base <= end || !self.gaps || self.orphans.iter().any(is_lost) {
-            return base == end;
+        if base <= end.max(self.lost_below) || !self.gaps || self.orphans.iter().any(is_lost) {
+            return Ok(base == end);
         }
-        let may_have_gap = self.is_from_kafka || base.0 - end.0 > SEGMENT_GAP_MIN;
-        runtime::mutated!("lost-data-as-compaction-gap", may_have_gap && base <= self.synced_below, true)
+        let is_wide = base.0 - end.0 > SEGMENT_GAP_MIN;
+        let is_genuine = (self.is_from_kafka || is_wide) && base <= self.synced_below
+            || is_wide
+                && GapIndex::open(&self.disk, stem)?.ends_with(stem, previous.gap_index.last_batch_checksum())?;
+        Ok(runtime::mutated!("lost-data-as-compaction-gap", is_genuine, true))
     }
 
     /// Returns the offset up to which the last segment is known to have had synced records. A producer snapshot shows
@@ -120,7 +124,8 @@ impl LogLoader {
                 Vec::new()
             },
             epochs: stored.cloned().unwrap_or_default(),
-            epochs_below: self.synced_below,
+            are_epochs_current: false,
+            synced_below: self.synced_below,
             following: next.map(|next| self.first_header(next)).transpose()?.flatten(),
         };
         Ok(SegmentScanner::new(segment.file.clone(), segment.size, facts))
@@ -148,15 +153,16 @@ impl LogLoader {
                 offsets: segment.end_offset..next.unwrap_or(segment.end_offset),
                 positions: segment.size..size,
             };
-            let is_complete = next.map_or(self.synced_end(false) <= segment.end_offset, |next| {
-                self.is_contiguous(segment.end_offset, next)
-            });
+            let is_complete = || match next {
+                Some(next) => self.is_contiguous(segment, next),
+                None => Ok(self.synced_end(false) <= segment.end_offset),
+            };
             let is_moved = |header: &BatchHeader| {
                 let is_last = next.is_none() && segment.size + header.size() as u64 == size;
                 is_last && runtime::mutated!("last-batch-is-trusted", self.is_last_batch_moved(segment, header), false)
             };
             let (mut damage, reason) = match scanner.next().map_err(failed)? {
-                None if is_complete => break false,
+                None if is_complete()? => break false,
                 None => (rest, "the end of the segment, or the next segment, is missing".to_owned()),
                 Some(Found::Damage(damage, reason)) => (damage, reason),
                 Some(Found::Batch(header)) if is_moved(&header) => {

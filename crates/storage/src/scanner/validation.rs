@@ -2,7 +2,7 @@
 
 use protocol::{
     ids::{LeaderEpoch, Offset},
-    record_batch::BatchHeader,
+    record_batch::{BatchHeader, MAGIC_AT},
 };
 
 /// The constraints that the next batch of a segment must satisfy.
@@ -52,11 +52,22 @@ pub(super) fn validate_header(header: &BatchHeader, expected: &BatchConstraints)
     Ok(())
 }
 
-/// Returns whether one flipped bit, in the stored CRC or in the `size` bytes that it covers, explains why it differs
+/// Returns the byte of a batch of `size` bytes in which one flipped bit explains why the stored CRC differs
 /// from the `computed` one. A CRC is linear, so the difference depends only on the position of that bit.
-pub(super) fn is_one_bit_off(stored: u32, computed: u32, size: u64) -> bool {
+pub(super) fn flipped_byte(stored: u32, computed: u32, size: u64) -> Option<u64> {
     const CRC32C_POLYNOMIAL: u32 = 0x82f6_3b78;
     let one_bit_earlier = |difference: &u32| Some((difference >> 1) ^ ((difference & 1) * CRC32C_POLYNOMIAL));
     let mut differences = std::iter::successors(Some(1 << 31), one_bit_earlier).take(32 + 8 * size as usize);
-    differences.any(|difference| difference == stored ^ computed)
+    let from_end = differences.position(|difference| difference == stored ^ computed)? as u64 / 8;
+    // The first four bytes are those of the stored CRC, which follows the magic.
+    Some(if from_end < 4 { MAGIC_AT as u64 + 1 + from_end } else { size + 3 - from_end })
+}
+
+/// Returns whether `bytes` are exactly `count` uncompressed records, each of which starts with its length as a varint.
+pub(super) fn are_records(bytes: &[u8], count: i32) -> bool {
+    let rest = (0..count).try_fold(bytes, |rest, _| {
+        let (varint, rest) = rest.split_at(rest.iter().take(5).position(|byte| *byte < 0x80)? + 1);
+        rest.get(varint.iter().rev().fold(0, |zigzag, byte| (zigzag << 7) | usize::from(byte & 0x7f)) / 2..)
+    });
+    rest.is_some_and(<[u8]>::is_empty)
 }

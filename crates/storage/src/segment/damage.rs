@@ -64,12 +64,16 @@ impl Segment {
         self.verified.on_evicted();
     }
 
-    /// Returns the positions at which a scan can continue after damage, or `None` if they are in the index file.
-    pub fn resume_positions(&self) -> Option<Vec<u64>> {
-        let mut positions = self.offset_index.positions()?;
-        positions.extend(self.damage.iter().map(|damage| damage.positions.end));
-        positions.sort_unstable();
-        Some(positions)
+    /// Hides everything from `end` on, and leaves the file and the indexes as they are. The log must become read-only.
+    pub fn hide_from(&mut self, end: BatchBoundary) {
+        let mut damage = std::mem::take(&mut self.damage);
+        let hidden = damage.split_off(damage.partition_point(|damage| damage.offsets.start < end.offset));
+        self.size = hidden.first().map_or(end.position, |hidden| hidden.positions.start.min(end.position));
+        self.end_offset = end.offset;
+        if let Some(last) = damage.last_mut().filter(|last| last.offsets.end >= end.offset) {
+            (last.offsets.end, self.size) = (end.offset, last.positions.end);
+        }
+        self.set_damage(damage);
     }
 
     /// Fails if `offset` is in a damaged range.
