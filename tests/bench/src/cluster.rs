@@ -16,7 +16,7 @@ use std::{
     fs::{self, File},
     net::{SocketAddr, TcpListener},
     ops::RangeInclusive,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Child, Stdio},
     sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
@@ -42,7 +42,7 @@ pub struct Cluster {
 struct Node {
     address: SocketAddr,
     properties: PathBuf,
-    data: PathBuf,
+    log_directories: Vec<PathBuf>,
     log: PathBuf,
     /// The process, unless it has been killed on purpose.
     process: Mutex<Option<Child>>,
@@ -87,10 +87,13 @@ impl Cluster {
             let node = Node {
                 address: *address,
                 properties: directory.path().join(format!("node-{id}.properties")),
-                data: directory.path().join(format!("node-{id}")),
+                log_directories: (1..=target.log_directories)
+                    .map(|nth| directory.path().join(format!("node-{id}-{nth}")))
+                    .collect(),
                 log: logs.join(format!("{purpose}-{}-node-{id}.log", target.name)),
                 process: Mutex::default(),
             };
+            let log_directories: Vec<_> = node.log_directories.iter().map(|it| it.display().to_string()).collect();
             let properties = [
                 "process.roles=broker,controller".to_owned(),
                 format!("node.id={id}"),
@@ -98,7 +101,7 @@ impl Cluster {
                 format!("advertised.listeners=PLAINTEXT://{address}"),
                 "controller.listener.names=CONTROLLER".to_owned(),
                 format!("controller.quorum.voters={}", voters.join(",")),
-                format!("log.dirs={}", node.data.display()),
+                format!("log.dirs={}", log_directories.join(",")),
                 format!("default.replication.factor={size}"),
                 format!("min.insync.replicas={}", size / 2 + 1),
                 "auto.create.topics.enable=false".to_owned(),
@@ -151,16 +154,16 @@ impl Cluster {
         Connection::open(self.node(id).address)
     }
 
-    /// Returns the log directory of a node.
-    pub fn data_directory(&self, id: NodeId) -> &Path {
-        &self.node(id).data
+    /// Returns the log directories of a node.
+    pub fn log_directories(&self, id: NodeId) -> &[PathBuf] {
+        &self.node(id).log_directories
     }
 
     /// Starts the process of a node, without waiting for it.
     pub fn start_node(&self, id: NodeId) -> Result<()> {
         let node = self.node(id);
         let log = File::options().append(true).open(&node.log)?;
-        let mut command = self.target.program.server(&node.properties, node.address, &node.data)?;
+        let mut command = self.target.program.server(&node.properties, node.address, &node.log_directories[0])?;
         *node.process() = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
         Ok(())
     }

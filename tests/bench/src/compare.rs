@@ -29,7 +29,8 @@ const SETTINGS: &str = "log.segment.delete.delay.ms=250\nlog.initial.task.delay.
 pub struct CompareArgs {
     #[command(flatten)]
     setup: SetupArgs,
-    /// What to measure: ideal, kafka, gregor, or NAME=FILE for another build of gregor; ratios are to the first
+    /// What to measure: ideal, kafka, gregor, jbod (gregor with two log directories), or NAME=FILE for another build
+    /// of gregor; ratios are to the first
     #[arg(long, value_name = "TARGET,..", value_delimiter = ',', default_value = "ideal,kafka,gregor")]
     targets: Vec<String>,
     /// The cases to run (default: all)

@@ -9,6 +9,8 @@ use std::{
     process::{Command, Stdio},
 };
 
+/// The name of the target that is gregor with two log directories.
+const JBOD: &str = "jbod";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 /// The defaults of `kafka-server-start.sh` and `kafka-run-class.sh`.
 const JAVA_OPTIONS: &str = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
@@ -44,6 +46,8 @@ pub struct Target {
     pub name: String,
     pub version: String,
     pub program: Program,
+    /// The number of log directories of each node.
+    pub log_directories: usize,
 }
 
 /// A kind of broker.
@@ -55,7 +59,8 @@ pub enum Program {
 }
 
 impl SetupArgs {
-    /// Finds the targets, each of which is `ideal`, `kafka`, `gregor` or `NAME=FILE`. Downloads Kafka if necessary.
+    /// Finds the targets, each of which is `ideal`, `kafka`, `gregor`, `jbod` or `NAME=FILE`. Downloads Kafka if
+    /// necessary.
     pub fn targets(&self, names: &[String]) -> Result<Vec<Target>> {
         let mut targets: Vec<Target> = Vec::new();
         for name in names {
@@ -70,14 +75,15 @@ impl SetupArgs {
     pub fn target(&self, text: &str) -> Result<Target> {
         let (name, program) = match (text, text.split_once('=')) {
             (_, Some((name, file))) => (name, Program::Gregor(file.into())),
-            ("gregor", _) => (text, Program::Gregor(self.gregor.clone())),
+            ("gregor" | JBOD, _) => (text, Program::Gregor(self.gregor.clone())),
             ("kafka", _) => (text, Program::Kafka),
             ("ideal", _) => (text, Program::Ideal),
-            _ => bail!("unknown target {text}: write ideal, kafka, gregor, or NAME=FILE for another build of gregor"),
+            _ => bail!("unknown target {text}: write ideal, kafka, gregor, jbod, or NAME=FILE for another build"),
         };
         let is_word = !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it));
         ensure!(is_word, "invalid target {text}: write a name of letters, digits, '-', '_' and '.'");
-        Ok(Target { name: name.to_owned(), version: program.version()?, program })
+        let log_directories = if name == JBOD { 2 } else { 1 };
+        Ok(Target { name: name.to_owned(), version: program.version()?, program, log_directories })
     }
 }
 

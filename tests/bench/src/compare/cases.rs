@@ -4,6 +4,7 @@ use crate::{
     cluster::Cluster,
     load::{self, Budget, Client, Traffic},
     statistics::quantile,
+    target::Program,
     usage,
 };
 use anyhow::{Context, Result, ensure};
@@ -24,14 +25,23 @@ const LARGE_RECORDS: Traffic = Traffic { value_bytes: 1024, batch_records: 250, 
 const SINGLE_RECORDS: Traffic =
     Traffic { partitions: 16, value_bytes: 124, batch_records: 1, connections: 16, in_flight: 1 };
 
+/// Whether gregor must verify the records before it sends them. The other targets never do.
+#[derive(Clone, Copy, PartialEq)]
+enum RecordAge {
+    /// The node has appended them within the last minute.
+    Recent,
+    /// The node has restarted since. Only gregor does that, because Kafka would lose its warm-up.
+    Old,
+}
+
 /// A load on a cluster of some size.
 pub struct Case {
     pub name: &'static str,
     pub title: &'static str,
     pub nodes: usize,
     traffic: Traffic,
-    /// Whether the case measures how the records are read, instead of how they are written.
-    consumes: bool,
+    /// Set if the case measures how the records are read, instead of how they are written.
+    consumes: Option<RecordAge>,
 }
 
 /// All cases, in the order of the report.
@@ -41,63 +51,77 @@ pub const CASES: &[Case] = &[
         title: "Produce 100 B records in 64 KiB batches, 1 partition",
         nodes: 1,
         traffic: Traffic { partitions: 1, ..SMALL_RECORDS },
-        consumes: false,
+        consumes: None,
     },
     Case {
         name: "produce-100b-12p",
         title: "Produce 100 B records in 64 KiB batches, 12 partitions",
         nodes: 1,
         traffic: SMALL_RECORDS,
-        consumes: false,
+        consumes: None,
     },
     Case {
         name: "produce-1k-12p",
         title: "Produce 1 KiB records in 256 KiB batches, 12 partitions",
         nodes: 1,
         traffic: LARGE_RECORDS,
-        consumes: false,
+        consumes: None,
     },
     Case {
-        name: "consume-100b-1p",
-        title: "Consume 100 B records from the page cache, 1 partition",
+        name: "consume-recent-1p",
+        title: "Consume recent 100 B records from the page cache, 1 partition",
         nodes: 1,
         traffic: Traffic { partitions: 1, ..SMALL_RECORDS },
-        consumes: true,
+        consumes: Some(RecordAge::Recent),
     },
     Case {
-        name: "consume-100b-12p",
-        title: "Consume 100 B records from the page cache, 12 partitions",
+        name: "consume-recent-12p",
+        title: "Consume recent 100 B records from the page cache, 12 partitions",
         nodes: 1,
         traffic: SMALL_RECORDS,
-        consumes: true,
+        consumes: Some(RecordAge::Recent),
+    },
+    Case {
+        name: "consume-old-1p",
+        title: "Consume old 100 B records from the page cache, 1 partition",
+        nodes: 1,
+        traffic: Traffic { partitions: 1, ..SMALL_RECORDS },
+        consumes: Some(RecordAge::Old),
+    },
+    Case {
+        name: "consume-old-12p",
+        title: "Consume old 100 B records from the page cache, 12 partitions",
+        nodes: 1,
+        traffic: SMALL_RECORDS,
+        consumes: Some(RecordAge::Old),
     },
     Case {
         name: "single-1c",
         title: "Produce one 124 B record per request, 1 connection",
         nodes: 1,
         traffic: Traffic { partitions: 1, ..SINGLE_RECORDS },
-        consumes: false,
+        consumes: None,
     },
     Case {
         name: "single-16c",
         title: "Produce one 124 B record per request, 16 connections",
         nodes: 1,
         traffic: SINGLE_RECORDS,
-        consumes: false,
+        consumes: None,
     },
     Case {
         name: "replicated-100b-12p",
         title: "Three nodes, acks=all: produce 100 B records in 64 KiB batches, 12 partitions",
         nodes: 3,
         traffic: SMALL_RECORDS,
-        consumes: false,
+        consumes: None,
     },
     Case {
         name: "replicated-single-16c",
         title: "Three nodes, acks=all: produce one 124 B record per request, 16 connections",
         nodes: 3,
         traffic: SINGLE_RECORDS,
-        consumes: false,
+        consumes: None,
     },
 ];
 
@@ -129,9 +153,9 @@ impl Case {
         let measurement = measured.with_context(|| format!("{} on {}", self.name, cluster.target.name))?;
         admin.delete_topic(&topic)?;
         cluster.wait_for(&format!("the files of {topic} to be deleted"), || {
-            for id in cluster.ids() {
-                let mut entries = fs::read_dir(cluster.data_directory(id))?.flatten();
-                ensure!(!entries.any(|it| it.file_name().to_string_lossy().starts_with(&topic)), "node {id} has some");
+            for directory in cluster.ids().flat_map(|id| cluster.log_directories(id)) {
+                let mut names = fs::read_dir(directory)?.flatten().map(|entry| entry.file_name());
+                ensure!(!names.any(|it| it.to_string_lossy().starts_with(&topic)), "{} has some", directory.display());
             }
             Ok(())
         })?;
@@ -142,14 +166,20 @@ impl Case {
         let stored = || cluster.admin().wait_for_leaders(topic).map(|ends| ends.values().sum::<i64>() as u64);
         let before = stored()?;
         // Every target's consumer reads the same amount, however long it takes to write.
-        let budget = Budget::new(BYTES * scale, if self.consumes { Duration::MAX } else { TIME.mul_f64(scale) });
+        let budget =
+            Budget::new(BYTES * scale, if self.consumes.is_some() { Duration::MAX } else { TIME.mul_f64(scale) });
         let produced = measure(cluster, load::producers(cluster, topic, self.traffic, &budget)?)?;
-        cluster.wait_for("the high watermarks", || {
-            let (added, acknowledged) = (stored()? - before, produced.records);
+        let is_stored = || {
+            let (added, acknowledged) = (stored()?.saturating_sub(before), produced.records);
             ensure!(added == acknowledged, "{topic} has {added} of {acknowledged} acknowledged records");
             Ok(())
-        })?;
-        if self.consumes { measure(cluster, load::consumers(cluster, topic)?) } else { Ok(produced) }
+        };
+        cluster.wait_for("the high watermarks", is_stored)?;
+        if self.consumes == Some(RecordAge::Old) && matches!(cluster.target.program, Program::Gregor(_)) {
+            cluster.ids().try_for_each(|id| cluster.kill_node(id).and_then(|()| cluster.start_node(id)))?;
+            cluster.wait_for("the restart", is_stored)?;
+        }
+        if self.consumes.is_some() { measure(cluster, load::consumers(cluster, topic)?) } else { Ok(produced) }
     }
 }
 
