@@ -4,9 +4,10 @@
 //! [`crate::coordinator`] loads the shards, appends the records and releases the responses. Called by the group API
 //! handlers, for transaction markers, and on metadata updates.
 
+pub(crate) mod regex_matcher;
 mod shard;
 mod timeouts;
-pub(crate) mod topic_regex;
+mod topic_regex;
 mod topics;
 mod transactions;
 

@@ -76,6 +76,7 @@ mod update_features;
 mod view;
 mod write_txn_markers;
 
+use crate::group_coordinator::regex_matcher::RegexMatcher;
 use crate::{
     config::{BrokerConfig, ServerConfig},
     controller_link::ControllerLink,
@@ -159,7 +160,7 @@ pub struct Services {
     producer_ids: ProducerIdManager,
     topic_configs: TopicConfigCache,
     validation_slots: produce::ValidationSlots,
-    pattern_slot: list_transactions::PatternSlot,
+    regex_matcher: RegexMatcher,
     auto_creation: AutoTopicCreation,
 }
 
@@ -207,7 +208,7 @@ impl Services {
             quotas: QuotaManager::new(properties),
             producer_ids: ProducerIdManager::new(config.node_id),
             validation_slots: produce::ValidationSlots::default(),
-            pattern_slot: list_transactions::PatternSlot::default(),
+            regex_matcher: RegexMatcher::default(),
             topic_configs: TopicConfigCache::new(config.properties.clone()),
             auto_creation: AutoTopicCreation::new(),
             config,

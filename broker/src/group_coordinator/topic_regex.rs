@@ -19,10 +19,15 @@ use std::error::Error;
 /// The maximum size of a compiled expression, in bytes.
 const REGEX_BYTES_MAX: usize = 1 << 20;
 /// The memory limit for the states of the lazy DFA, across all topic names. Only a new state or transition costs more
-/// than a table lookup, so this also bounds how long matching holds the shard's lock.
+/// than a table lookup, so this also bounds how long matching takes.
 const STATES_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of Unicode classes such as `\pL` in an expression: each one copies a Unicode table.
 const UNICODE_CLASSES_MAX: usize = 64;
+
+/// The maximum length of a simple expression, in bytes.
+const SIMPLE_LENGTH_MAX: usize = 1 << 10;
+/// The factor by which the size limits of a simple expression are lower.
+const SIMPLE_DIVISOR: usize = 32;
 
 /// A compiled subscription regex that matches whole topic names only.
 pub(crate) struct TopicRegex {
@@ -31,8 +36,7 @@ pub(crate) struct TopicRegex {
 }
 
 impl TopicRegex {
-    /// Returns whether `name` matches. Fails once the DFA states for the names matched so far exceed
-    /// [`STATES_BYTES_MAX`].
+    /// Returns whether `name` matches. Fails once the DFA states for the names matched so far exceed their limit.
     pub(crate) fn is_match(&mut self, name: &str) -> Result<bool, InvalidRegex> {
         let found = self.dfa.try_search_fwd(&mut self.states, &Input::new(name).anchored(Anchored::Yes));
         found.map(|found| found.is_some()).map_err(|_| invalid("it is too complex to match against all topic names"))
@@ -41,6 +45,18 @@ impl TopicRegex {
 
 /// Compiles `regex`. Fails if it is invalid or exceeds a limit.
 pub(crate) fn compile(regex: &str) -> Result<TopicRegex, InvalidRegex> {
+    compile_within(regex, REGEX_BYTES_MAX, STATES_BYTES_MAX)
+}
+
+/// Like [`compile`], with limits that ordinary expressions meet, and under which none takes more than milliseconds.
+pub(crate) fn compile_simple(regex: &str) -> Result<TopicRegex, InvalidRegex> {
+    if regex.len() > SIMPLE_LENGTH_MAX {
+        return Err(invalid("it is too long"));
+    }
+    compile_within(regex, REGEX_BYTES_MAX / SIMPLE_DIVISOR, STATES_BYTES_MAX / SIMPLE_DIVISOR)
+}
+
+fn compile_within(regex: &str, regex_bytes_max: usize, states_bytes_max: usize) -> Result<TopicRegex, InvalidRegex> {
     // Parse it without the anchors first: an unbalanced `)` would escape them.
     let parsed = Parser::new().parse(regex).map_err(|error| invalid(error.kind()))?;
     let classes = ast::visit(&parsed, UnicodeClasses(Vec::new()))?;
@@ -52,8 +68,8 @@ pub(crate) fn compile(regex: &str) -> Result<TopicRegex, InvalidRegex> {
     let nfa = thompson::Config::new().utf8(false).which_captures(WhichCaptures::None);
     let dfa = DFA::builder()
         .syntax(syntax::Config::new().unicode(false).utf8(false))
-        .thompson(nfa.nfa_size_limit(Some(REGEX_BYTES_MAX)))
-        .configure(DFA::config().cache_capacity(STATES_BYTES_MAX).minimum_cache_clear_count(Some(0)))
+        .thompson(nfa.nfa_size_limit(Some(regex_bytes_max)))
+        .configure(DFA::config().cache_capacity(states_bytes_max).minimum_cache_clear_count(Some(0)))
         .build(&format!("^(?:{ascii})$"))
         .map_err(|error| invalid(root_cause(&error)))?;
     Ok(TopicRegex { states: dfa.create_cache(), dfa })

@@ -1,6 +1,6 @@
 //! Topic metadata lookups for consumer group subscriptions.
 
-use super::topic_regex;
+use super::regex_matcher::ResolvedRegexes;
 use crate::partition::context::CurrentImage;
 use collections::SortedSet;
 use groups::{
@@ -9,11 +9,6 @@ use groups::{
 };
 use metadata::image::Image;
 use protocol::ids::{MetadataOffset, TopicId};
-use requests::{
-    authorizer::{AclOperation, Resource},
-    context::RequestContext,
-};
-use runtime::task;
 use std::sync::{Arc, OnceLock};
 
 /// The topics of the image that is current at the first lookup, which happens under the shard's lock.
@@ -23,20 +18,18 @@ use std::sync::{Arc, OnceLock};
 pub struct ClusterTopics<'a> {
     current: &'a CurrentImage,
     pinned: OnceLock<Arc<Image>>,
-    /// The request that may cause a regex to be resolved.
-    request: Option<&'a RequestContext>,
+    regexes: Option<&'a ResolvedRegexes>,
 }
 
 impl<'a> ClusterTopics<'a> {
     /// Creates a view for a single operation.
     pub(super) fn new(current: &'a CurrentImage) -> Self {
-        Self { current, pinned: OnceLock::new(), request: None }
+        Self { current, pinned: OnceLock::new(), regexes: None }
     }
 
-    /// Makes a regex match only the topics that the sender of `request` may describe. As in Kafka, the member whose
-    /// request resolves a regex decides that for the whole group.
-    pub fn described_by(self, request: &'a RequestContext) -> Self {
-        Self { request: Some(request), ..self }
+    /// Adds the expressions that the request has resolved.
+    pub fn with_regexes(self, regexes: &'a ResolvedRegexes) -> Self {
+        Self { regexes: Some(regexes), ..self }
     }
 
     fn image(&self) -> &Image {
@@ -54,25 +47,17 @@ impl Topics for ClusterTopics<'_> {
         self.image().topic(id).map(|topic| TopicName::from(&*topic.name))
     }
 
-    /// The regex must match the whole topic name. The client chooses what that costs, so the thread hands off its other
-    /// tasks if it lasts. The shard's lock admits one such call at a time.
-    fn matching(&self, regex: &str) -> Result<SortedSet<TopicName>, InvalidRegex> {
-        task::may_block(|| {
-            let (mut compiled, mut matching) = (topic_regex::compile(regex)?, SortedSet::new());
-            for topic in self.image().topics() {
-                let may_describe = |request: &RequestContext| {
-                    request.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name))
-                };
-                if self.request.is_none_or(may_describe) && compiled.is_match(&topic.name)? {
-                    matching.insert(TopicName::from(&*topic.name));
-                }
-            }
-            Ok(matching)
-        })
+    fn has_resolved(&self, regex: &str) -> bool {
+        self.regexes.is_some_and(|regexes| regexes.topics.contains_key(regex))
     }
 
+    fn matching(&self, regex: &str) -> Result<SortedSet<TopicName>, InvalidRegex> {
+        self.regexes.and_then(|regexes| regexes.topics.get(regex)).expect("the expression is resolved").clone()
+    }
+
+    /// A topic that was created while the expressions were resolved makes them due again.
     fn version(&self) -> MetadataOffset {
-        self.image().offset()
+        self.regexes.map_or_else(|| self.image(), |regexes| &regexes.image).offset()
     }
 
     /// Topic creation is not tracked, so any metadata change counts as one.
@@ -96,12 +81,6 @@ mod tests {
         Arc::new(image)
     }
 
-    fn matching(regex: &str) -> Option<usize> {
-        let current = CurrentImage::default();
-        current.set(image(&["orders", "orders-dead", "bills"]));
-        ClusterTopics::new(&current).matching(regex).map(|names| names.len()).ok()
-    }
-
     #[test]
     fn operation_sees_topic_created_while_request_waits_for_shard_lock() {
         let current = CurrentImage::default();
@@ -110,20 +89,5 @@ mod tests {
         assert!(topics.topic(&"orders".into()).is_some());
         current.set(image(&["orders", "bills"]));
         assert!(topics.topic(&"bills".into()).is_none(), "one operation uses one image");
-    }
-
-    #[test]
-    fn regex_matches_whole_topic_names_only() {
-        assert_eq!(matching("orders"), Some(1));
-        assert_eq!(matching("orders.*"), Some(2));
-        assert_eq!(matching("o|bills"), Some(1));
-        assert_eq!(matching(""), Some(0));
-    }
-
-    #[test]
-    fn regex_is_rejected_when_invalid_or_too_large() {
-        for hostile in ["(", "a)|(.*", "(?:a{1000}){1000}", "[[:alpha:", r"\p{L}{5000}{5000}"] {
-            assert!(matching(hostile).is_none(), "{hostile}");
-        }
     }
 }

@@ -6,8 +6,9 @@ use super::{
     coordination::{client_host, client_id, committed, owned},
     view::text,
 };
+use crate::group_coordinator::regex_matcher::ResolvedRegexes;
 use groups::{
-    consumer::{self, HeartbeatRequest},
+    consumer::{self, HeartbeatError, HeartbeatRequest},
     ids::{GroupId, MemberEpoch, TopicName},
     record::TopicPartitions,
 };
@@ -48,14 +49,33 @@ pub(super) fn handle(
     if let Err(error) = heartbeat.validate(&group, &services.coordinator.config().groups.consumer) {
         return HandlerResult::Done(error_response(context, error.code(), Some(error.to_string())));
     }
+    execute(services, context, group, heartbeat, ResolvedRegexes::new(services.metadata.image()))
+}
+
+/// Passes the heartbeat to its group. If that needs further expressions, resolves them and repeats the heartbeat.
+fn execute(
+    services: &Arc<Services>,
+    context: &RequestContext,
+    group: GroupId,
+    heartbeat: HeartbeatRequest,
+    mut resolved: ResolvedRegexes,
+) -> HandlerResult {
     let shard = match services.coordinator.shard_for(&services.metadata.image(), &group) {
         Ok(shard) => shard,
         Err(error) => return HandlerResult::Done(error_response(context, error, None)),
     };
-    let (member_uuid, topics) = (rand::uuid(), shard.topics().described_by(context));
+    let (member_uuid, topics) = (rand::uuid(), shard.topics().with_regexes(&resolved));
     let pending =
         shard.execute_write(|groups, clock| groups.consumer_heartbeat(&group, &heartbeat, &topics, member_uuid, clock));
     let (services, context) = (services.clone(), context.clone());
+    if let Ok((Err(HeartbeatError::UnresolvedRegexes { regexes }), _)) = pending {
+        return HandlerResult::Running(Box::pin(async move {
+            for regex in regexes {
+                resolved.resolve(&services.regex_matcher, &context, regex).await;
+            }
+            execute(&services, &context, group, heartbeat, resolved)
+        }));
+    }
     HandlerResult::Waiting(Box::pin(async move {
         match committed(&services, pending).await {
             Ok(Ok(result)) => respond(&context, &result),

@@ -45,7 +45,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     let group = GroupId::from(request.group_id.as_str());
     let join = to_join_request(&context, &request);
     HandlerResult::Waiting(Box::pin(async move {
-        let (member_uuid, topics) = (rand::uuid(), shard.topics().described_by(&context));
+        let (member_uuid, topics) = (rand::uuid(), shard.topics());
         let joined = shard.execute_and_wait(commit_timeout, |groups, ticket, clock| {
             groups.join(&group, join, ticket, member_uuid, &topics, clock)
         });

@@ -1,7 +1,7 @@
 //! Pure. Regular expression subscriptions: resolves the members' expressions to topics (KIP-848).
 //!
-//! Kafka resolves them on another thread and updates the group afterwards. Here the heartbeat resolves them, so a
-//! member that joins with a regular expression gets its partitions immediately.
+//! Kafka resolves them on another thread and updates the group afterwards. Here the heartbeat is repeated once
+//! that thread has resolved them, so a member that joins with a regular expression gets its partitions immediately.
 
 use super::HeartbeatContext;
 use super::draft::GroupDraft;
@@ -20,13 +20,17 @@ const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// the refresh interval has elapsed.
 ///
 /// # Errors
-/// If a new expression is invalid.
+/// If a new expression is invalid, or the caller has yet to resolve those that are due.
 #[instrumentation::mutate]
 pub(super) fn update(draft: &mut GroupDraft<'_>, context: &HeartbeatContext<'_>) -> Result<bool, HeartbeatError> {
     draft.remove_unused_regexes();
     let all = is_refresh_due(draft, context);
     let due: Vec<String> =
         draft.subscribed_regexes().filter(|regex| all || !draft.regexes().contains_key(*regex)).cloned().collect();
+    let regexes: Vec<String> = due.iter().filter(|regex| !context.topics.has_resolved(regex)).cloned().collect();
+    if !regexes.is_empty() {
+        return Err(HeartbeatError::UnresolvedRegexes { regexes });
+    }
     let mut changed = false;
     for regex in due {
         let topics = match context.topics.matching(&regex) {

@@ -62,6 +62,12 @@ pub enum HeartbeatError {
         /// The parser's error message.
         reason: String,
     },
+    /// The caller must resolve these expressions and repeat the heartbeat: `COORDINATOR_LOAD_IN_PROGRESS` if it cannot.
+    #[error("The group's regular expressions are being resolved")]
+    UnresolvedRegexes {
+        /// The expressions that are new, or due for a refresh.
+        regexes: Vec<String>,
+    },
     /// The consumer group does not exist, and the request is not a join: `GROUP_ID_NOT_FOUND`.
     #[error("Group {group} not found")]
     GroupNotFound {
@@ -141,6 +147,7 @@ impl HeartbeatError {
         match self {
             Self::InvalidRequest { .. } => ErrorCode::InvalidRequest,
             Self::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
+            Self::UnresolvedRegexes { .. } => ErrorCode::CoordinatorLoadInProgress,
             Self::InvalidRegex { .. } => ErrorCode::InvalidRegularExpression,
             Self::GroupNotFound { .. } | Self::NotUpgraded { .. } => ErrorCode::GroupIdNotFound,
             Self::GroupMaxSizeReached { .. } => ErrorCode::GroupMaxSizeReached,

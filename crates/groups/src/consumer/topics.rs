@@ -30,10 +30,16 @@ pub trait Topics {
     /// Returns the name of the topic with this id.
     fn name(&self, id: TopicId) -> Option<TopicName>;
 
+    /// Returns whether [`Self::matching`] has the answer for this expression. A broker computes it outside the
+    /// coordinator's lock, because the client chooses what that costs.
+    fn has_resolved(&self, _regex: &str) -> bool {
+        true
+    }
+
     /// Returns the topics whose entire name matches, and that the client may describe (`TopicRegexResolver`).
     fn matching(&self, regex: &str) -> Result<SortedSet<TopicName>, InvalidRegex>;
 
-    /// Returns the metadata offset of this snapshot.
+    /// Returns the metadata offset at which the answers of [`Self::matching`] hold.
     fn version(&self) -> MetadataOffset;
 
     /// Returns the metadata offset at which a topic was last created (`lastMetadataImageWithNewTopics`).
