@@ -197,18 +197,17 @@ impl Broker {
         let ((stop_tasks, stop), (_stop_monitor, monitoring)) = (shutdown(), shutdown());
         task::spawn_critical("log-directory-monitor", partitions.clone().monitor_directories(monitoring));
         let repairs = partitions.clone().run_repairs(fetching.brokers.clone(), channels.repairs, stop.clone());
-        let fetchers = FetcherManager::new(partitions.context().clone(), fetching, channels.fetching);
+        let context = partitions.context().clone();
+        let fetchers = FetcherManager::new(context.clone(), fetching, channels.fetching);
         let isr_updates = AlterPartitionManager::new(partitions.clone(), controllers.clone(), channels.proposals);
         let voters = voter_tracking::run(voters_link, services.metadata.clone(), partitions.clone(), stop.clone());
+        let assigning = assignments::run(context, controllers.clone(), channels.assignments, stop.clone());
         let tasks = vec![
             spawn_vital("metadata-follower", &failure, follow_metadata(services.clone(), source, stop.clone())),
             task::spawn_critical("replica-fetcher-manager", replicate(&services, fetchers, &serving, stop.clone())),
             task::spawn_critical("voter-tracking", voters),
             task::spawn_critical("isr-updates", isr_updates.run(stop.clone())),
-            task::spawn_critical(
-                "directory-assignments",
-                assignments::run(partitions.context().clone(), controllers.clone(), channels.assignments, stop.clone()),
-            ),
+            task::spawn_critical("directory-assignments", assigning),
             task::spawn_critical("log-info", log_info::run(partitions.clone(), controllers, cluster_id, stop.clone())),
             task::spawn_critical("replica-manager", partitions.clone().run(stop.clone())),
             task::spawn_critical("log-repairs", repairs),

@@ -72,7 +72,10 @@ impl ReplicaManager {
             // A flush that has started completes even if this future is dropped.
             runtime::select! {
                 () = shutdown.requested() => return,
-                () = self.flush_due_logs(dir_index) => {}
+                // Log recovery cuts nothing below the checkpointed recovery point.
+                has_flushed = self.flush_due_logs(dir_index) => if has_flushed {
+                    self.write_recovery_points(dir_index).await;
+                }
             }
         }
     }
@@ -121,6 +124,8 @@ impl ReplicaManager {
     async fn refresh_high_watermarks(&self, dir_index: usize) {
         if self.is_outdated(dir_index, Job::HighWatermarks, |all| &all.high_watermarks, high_watermark_entry).await {
             self.write_high_watermarks(dir_index).await;
+            // Appends flush too, with `flush.messages`.
+            self.write_recovery_points(dir_index).await;
         }
     }
 
@@ -162,15 +167,19 @@ impl ReplicaManager {
         is_outdated
     }
 
-    async fn flush_due_logs(&self, dir_index: usize) {
+    /// Flushes the logs that are due, and returns whether there were any.
+    async fn flush_due_logs(&self, dir_index: usize) -> bool {
+        let mut has_flushed = false;
         for partition in self.take_changes(Job::Flush, dir_index).replicas {
             if let Some(flush) = partition.flush_if_due() {
                 // Periodic flushes are not urgent, so they run sequentially.
                 if let Err(error) = flush.await {
                     partition.on_failure(&error);
                 }
+                has_flushed = true;
             }
         }
+        has_flushed
     }
 
     /// Checkpoints all high watermarks (`ReplicaManager.checkpointHighWatermarks`). The values are only hints: they may

@@ -265,8 +265,8 @@ impl Durability {
         state.running.clear();
         state.truncations.clear();
         state.aux_files.clear();
-        state.recovery_point = at;
-        state.recovery_point_max = state.recovery_point_max.max(at);
+        // A power loss may still restore the old log.
+        state.recovery_point = state.recovery_point.min(at);
     }
 
     /// Schedules the changed leader epochs to be checkpointed.

@@ -508,7 +508,7 @@ impl LogLoader {
         let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         // The end offset comes from a header that is not verified. A clean shutdown leaves a producer snapshot there.
         let opened = segment.load_indexes(&self.disk, self.gaps)?
-            && (segment.size == 0 && self.synced_end(false) <= base
+            && (segment.size == 0 && self.synced_end() <= base
                 || runtime::mutated!(
                     "last-batch-is-trusted",
                     self.snapshots.last() == Some(&segment.end_offset),

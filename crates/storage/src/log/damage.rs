@@ -88,7 +88,7 @@ impl SegmentScrub {
     /// On an I/O error.
     pub fn run(self) -> Result<ScrubResult, LogError> {
         let failed = |error: io::Error| LogError::io("read", format!("{}.log", self.stem), error);
-        let size = self.file.len().map_err(failed)?.min(self.size);
+        let size = readable_size(&self.file, self.size).map_err(failed)?;
         let Range { start, end } = self.offsets;
         let mut indexed =
             self.indexed.unwrap_or_else(|| OffsetIndex::read_positions(&self.disk, &format!("{}.index", self.stem)));
@@ -120,6 +120,16 @@ impl SegmentScrub {
         }
         Ok(ScrubResult { offsets: start..end, damage })
     }
+}
+
+/// Returns how many of the first `size` bytes exist. An open file does not notice that another process has shortened it.
+fn readable_size(file: &File, size: u64) -> io::Result<u64> {
+    let (mut low, mut high) = (0, size);
+    while low < high {
+        let middle = if high == size { size } else { (low + high).div_ceil(2) };
+        if file.read_at(&mut [0], middle - 1)? == 1 { low = middle } else { high = middle - 1 }
+    }
+    Ok(low)
 }
 
 impl Log {

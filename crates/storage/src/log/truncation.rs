@@ -178,11 +178,18 @@ impl Log {
             self.replace_producers(producers)?;
         }
         self.assert_invariants();
-        Ok(self.durability.task(SyncPlan { dir: true, epochs: true, aux_files: has_producers, ..SyncPlan::default() }))
+        Ok(self.durability.task(SyncPlan {
+            dir: true,
+            epochs: true,
+            aux_files: has_producers,
+            target: Some(offset),
+            ..SyncPlan::default()
+        }))
     }
 
     fn restart_at(&mut self, offset: Offset, now: WallMillis) -> Result<(), LogError> {
         self.abort_compaction(offset);
+        self.mark_truncated(Offset::ZERO)?;
         // Delete the epoch checkpoint before any segment: otherwise it would make recovery treat the deleted segments
         // as lost.
         recovery::remove_if_present(&self.disk, &format!("{}/{EPOCHS_FILE}", self.directory))?;
@@ -203,7 +210,7 @@ impl Log {
         self.durability.truncated_fully(offset);
         self.durability.block_until_dir_synced(None);
         self.truncated_segment = None;
-        self.mark_if_below_checkpoint()
+        Ok(())
     }
 
     /// Whether the log is empty, starts above zero, and has no producer state for the earlier records.

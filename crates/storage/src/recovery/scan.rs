@@ -92,11 +92,10 @@ impl LogLoader {
         Ok(runtime::mutated!("lost-data-as-compaction-gap", is_genuine, true))
     }
 
-    /// Returns the offset up to which the last segment is known to have had synced records. A producer snapshot shows
-    /// that. The recovery point may be newer than the directory, as in a backup, so it only measures invalid bytes.
-    pub(super) fn synced_end(&self, has_invalid_bytes: bool) -> Offset {
-        let snapshot = self.snapshots.range(..=self.synced_below).next_back().copied().unwrap_or(Offset::ZERO);
-        if has_invalid_bytes && !self.is_clean { self.synced_below } else { snapshot }
+    /// Returns the offset up to which the log is known to have had synced records. A clean shutdown leaves a producer
+    /// snapshot there.
+    pub(super) fn synced_end(&self) -> Offset {
+        if self.is_clean { self.snapshots.last().copied().unwrap_or(Offset::ZERO) } else { self.synced_below }
     }
 
     fn scanner(
@@ -155,7 +154,7 @@ impl LogLoader {
             };
             let is_complete = || match next {
                 Some(next) => self.is_contiguous(segment, next),
-                None => Ok(self.synced_end(false) <= segment.end_offset),
+                None => Ok(self.synced_end() <= segment.end_offset),
             };
             let is_moved = |header: &BatchHeader| {
                 let is_last = next.is_none() && segment.size + header.size() as u64 == size;
@@ -210,7 +209,7 @@ impl LogLoader {
     /// Returns whether `damage` is a torn write. If it ends the log, it gets the offsets that were synced.
     fn is_torn(&self, scanner: &mut SegmentScanner, damage: &mut Damage, ends_log: bool) -> std::io::Result<bool> {
         if ends_log {
-            damage.offsets.end = self.synced_end(!damage.positions.is_empty());
+            damage.offsets.end = self.synced_end();
             return Ok(damage.offsets.is_empty());
         }
         let is_torn = damage.offsets.start >= self.synced_below && scanner.is_torn(damage)?;
