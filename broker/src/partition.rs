@@ -20,6 +20,7 @@ pub mod isr;
 pub mod moving;
 pub mod position;
 mod prefetching;
+pub mod producer_limit;
 mod producers;
 pub mod purgatory;
 mod quarantine;
@@ -28,6 +29,7 @@ pub mod rejection;
 pub mod replicating;
 mod stalls;
 pub mod state;
+mod summary;
 mod throttling;
 pub mod transactions;
 
@@ -45,7 +47,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpo
 use protocol::internal::{EPOCHS_MAX, LogExtent};
 use purgatory::Purgatory;
 use runtime::disk::DiskLock;
-use runtime::sync::{LockGuard, LockRank, Notify};
+use runtime::sync::{Lock, LockGuard, LockRank, Notify};
 use runtime::{buggify, mutated, observe, rand, sometimes, task, time};
 use state::{PartitionState, PartitionUpdate, ReplicaEffects, ReplicaRole, RoleTransition, initial_high_watermark};
 use std::future::Future;
@@ -61,6 +63,7 @@ pub struct Partition {
     context: Arc<ReplicaContext>,
     traffic: Arc<ReplicaTraffic>,
     replica: DiskLock<Replica>,
+    summary: Arc<Lock<summary::ReplicaSummary>>,
     stalled_batches: stalls::StalledBatches,
 }
 
@@ -68,6 +71,8 @@ struct Replica {
     state: PartitionState,
     log: TrackedLog,
     purgatory: Purgatory,
+    /// `None` in the stand-in for a replica on a hung disk.
+    publisher: Option<summary::Publisher>,
     /// The fetch sessions that skip this replica until it changes.
     watchers: Vec<idle::Watcher>,
     /// Notified when the low watermark may have advanced, or this replica may no longer be the leader.
@@ -178,18 +183,12 @@ impl Partition {
         let stand_in = move || Replica::unavailable(id, &name, local);
         let changes = Arc::new(ChangeTracker::new(id, directory, context.clone()));
         let log = TrackedLog::new(log, Some(changes.clone()));
-        let replica = DiskLock::new(LockRank::Partition, log.disk().clone(), Replica::new(id, state, log), stand_in)
-            .with_release_hook(Replica::end_watches);
-        let traffic = Arc::default();
-        Arc::new(Self {
-            id,
-            topic,
-            changes,
-            context,
-            traffic,
-            replica,
-            stalled_batches: stalls::StalledBatches::default(),
-        })
+        let mut replica = Replica::new(id, state, log);
+        let summary = replica.start_publishing(context.producers.new_share());
+        let replica = DiskLock::new(LockRank::Partition, replica.log.disk().clone(), replica, stand_in)
+            .with_release_hook(Replica::before_release);
+        let (traffic, stalled_batches) = Default::default();
+        Arc::new(Self { id, topic, changes, context, traffic, replica, summary, stalled_batches })
     }
 
     /// Returns the topic id and partition index.
@@ -497,6 +496,7 @@ impl Replica {
             state,
             log,
             purgatory: Purgatory::new(id),
+            publisher: None,
             watchers: Vec::new(),
             low_watermark_moved: Arc::default(),
             throttled: ThrottledRoles::default(),

@@ -150,9 +150,9 @@ struct ReplicaMap {
     without_log: SortedMap<TopicPartition, bool>,
     /// The replicas in `without_log` for which a creation retry is scheduled.
     retried: SortedSet<TopicPartition>,
-    /// The replica of each log directory to which metadata is being applied.
-    updating: SortedMap<usize, Arc<Partition>>,
-    /// The replicas that have missed metadata because their disk was stalled.
+    /// The replicas to which metadata is being applied.
+    updating: SortedMap<TopicPartition, Arc<Partition>>,
+    /// The replicas that have missed metadata because they were stalled.
     deferred: SortedSet<TopicPartition>,
     /// Whether the task that updates the `deferred` replicas is running.
     is_catching_up: bool,
@@ -381,12 +381,13 @@ impl ReplicaManager {
         let _ = self.fetcher_commands.send(command);
     }
 
-    fn configure_throttles(&self, image: &Image) {
+    fn configure_limits(&self, image: &Image) {
         let layers = ConfigLayers::for_broker(image, &self.properties, Some(self.context.local));
         let rate = |name| broker_long(&layers, name).unsigned_abs();
         self.context.throttles.leaders.set_rate(rate("leader.replication.throttled.rate"));
         self.context.throttles.followers.set_rate(rate("follower.replication.throttled.rate"));
         self.context.throttles.moves.set_rate(rate("replica.alter.log.dirs.io.max.bytes.per.second"));
+        self.context.producers.set_max(broker_long(&layers, "gregor.producer.ids.max").unsigned_abs());
     }
 
     fn replica_config(&self, image: &Arc<Image>, partition: &Partition) -> ReplicaConfig {

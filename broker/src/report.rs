@@ -29,6 +29,7 @@ pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partiti
     topics(out, &replicas)?;
     replica_manager(out, &counts, &image, &replicas)?;
     transactions(out, services, &replicas)?;
+    held_by_clients(out, &services.partitions)?;
     cleaner(out, &services.partitions, &replicas)?;
     directories(out, &services.partitions)?;
     if all_partitions || counts.all <= PARTITION_SERIES_MAX {
@@ -185,6 +186,27 @@ fn transactions(out: &mut MetricWriter<'_>, services: &Services, replicas: &[Arc
     )?;
     let counts = services.transactions.counts().map(|(state, count)| ([("state", state.to_string())], count));
     out.gauges("gregor_transactions", "Transactional ids that this broker coordinates, by state", counts)
+}
+
+/// Writes the metrics of the memory and the disk space that clients make a broker hold.
+fn held_by_clients(out: &mut MetricWriter<'_>, partitions: &ReplicaManager) -> fmt::Result {
+    let producers = &partitions.context().producers;
+    out.gauge(
+        "kafka_server_replicamanager_produceridcount",
+        "Producer ids whose state this broker keeps, counted once for each replica",
+        producers.count(),
+    )?;
+    out.gauge("gregor_producer_ids_max", "The value of gregor.producer.ids.max", producers.max())?;
+    out.counter(
+        "gregor_producer_ids_rejected_total",
+        "Batches of new producers that were rejected because of gregor.producer.ids.max",
+        producers.rejected() as u64,
+    )?;
+    out.gauge(
+        "gregor_deleted_files_open",
+        "Deleted files that still take disk space, because a response or a task reads them",
+        runtime::descriptors::removed_open_files(),
+    )
 }
 
 /// Writes the log cleaner metrics, under the JMX names of `LogCleaner` and `LogCleanerManager`. The metrics of a single

@@ -315,7 +315,7 @@ impl Raft {
     /// controller may not participate yet, `INCONSISTENT_CLUSTER_ID` if the entries belong to a diverged history.
     pub async fn handle(&self, kind: RaftMessageType, body: Bytes) -> Result<Bytes, ErrorCode> {
         // A blocked write holds the log's lock, and each request would wait for it on another thread.
-        if self.voter.disk.is_stalled() && self.log.is_locked() {
+        if self.voter.disk.has_overdue_call() && self.log.is_locked() {
             return Err(ErrorCode::BrokerNotAvailable);
         }
         self.voter.unless_stopped(self.dispatch(kind, body)).await.unwrap_or(Err(ErrorCode::BrokerNotAvailable))

@@ -471,7 +471,9 @@ fn require_active<S: CoordinatorShard>(state: &mut ShardState<S>) -> Result<&mut
 fn error_code_for(rejection: AppendRejection) -> ErrorCode {
     match rejection {
         AppendRejection::NotLeader | AppendRejection::Offline => ErrorCode::NotCoordinator,
-        AppendRejection::NotEnoughReplicas { .. } | AppendRejection::Frozen => ErrorCode::CoordinatorNotAvailable,
+        AppendRejection::NotEnoughReplicas { .. }
+        | AppendRejection::Frozen
+        | AppendRejection::TooManyProducers { .. } => ErrorCode::CoordinatorNotAvailable,
         // The client retries with the same coordinator, which verifies the transaction again.
         AppendRejection::Unverified | AppendRejection::Stalled => ErrorCode::CoordinatorLoadInProgress,
     }

@@ -3,10 +3,9 @@
 //! A fetch below `min_bytes` waits in purgatory on all its partitions, and reads again when one changes. `partition`
 //! decides the readable range and the effect on the ISR; `session` resolves incremental fetches (KIP-227). With a
 //! `selector`, a leader may send a consumer to a follower instead (KIP-392).
-//!
-//! A partition on a stalled disk neither delays a fetch nor ends its wait. It gets `KAFKA_STORAGE_ERROR` if it is still
-//! stalled when the fetch completes.
+//! A partition that is `busy` with a slow write delays no other.
 
+mod busy;
 mod encoding;
 mod idle;
 mod selector;
@@ -21,7 +20,7 @@ use super::{
 use crate::{
     fetch_sessions::{FetchContext, PartitionFetchParams, SessionPartition, SessionTopic},
     partition::{
-        Partition, STALL_POLL_INTERVAL,
+        Partition,
         fetching::{FetchAttempt, FetchLimits, INLINE_CHECK_BYTES_MAX, LogReadResult},
         idle::ChangedReplicas,
         isr::FollowerFetch,
@@ -29,6 +28,7 @@ use crate::{
         state::{FetchOrigin, FetchPosition, IsolationLevel},
     },
 };
+use busy::ReadStatus;
 use encoding::{empty, encode, partition};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::{Image, TopicImage};
@@ -45,7 +45,10 @@ use runtime::{
     mutated, reachable, sometimes, task,
     time::{self, Instant},
 };
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 const FOLLOWER_READS_SINCE: i16 = 11; // KIP-392: consumers may fetch from followers.
 const TOPIC_IDS_SINCE: i16 = 13; // KIP-516: topics are identified by id.
@@ -90,12 +93,14 @@ struct PartitionFetch {
     reader: FetchOrigin,
     bytes_max: usize,
     replica: Result<Arc<Partition>, ErrorCode>,
+    has_missed_first_read: AtomicBool,
 }
 
 /// The results of one read of all partitions, in fetch order.
 #[derive(Default)]
 struct ReadResults {
     partitions: Vec<Result<LogReadResult, ErrorCode>>,
+    statuses: Vec<ReadStatus>,
     bytes: usize,
     /// The bytes that count towards `min_bytes`; a partition over its limit counts as that limit (`DelayedFetch`).
     available: usize,
@@ -106,8 +111,6 @@ struct ReadResults {
     has_new_high_watermark: bool,
     /// Whether a partition has records that could not be located from the page cache.
     is_uncached: bool,
-    /// Whether a partition was skipped because its disk is stalled.
-    is_stalled: bool,
 }
 
 /// Responds once `min_bytes` are available, waiting is pointless, or `max_wait_ms` has passed.
@@ -158,24 +161,6 @@ fn fetch(services: &Arc<Services>, context: &RequestContext, request: FetchReque
 }
 
 impl PartitionFetch {
-    /// Returns `None` if the partition's disk is stalled.
-    fn read(
-        &self,
-        limits: FetchLimits,
-        attempt: FetchAttempt,
-        closer_brokers: &[BrokerId],
-    ) -> Option<Result<LogReadResult, ErrorCode>> {
-        let replica = match &self.replica {
-            Ok(replica) => replica,
-            Err(error) => return Some(Err(*error)),
-        };
-        let fetched = replica.unless_stalled(|| match replica.redirect(&self.position, closer_brokers) {
-            Some(redirect) => Ok(redirect),
-            None => replica.fetch(&self.position, &self.reader, limits, attempt),
-        })?;
-        Some(fetched.map_err(|error| error.error_code()))
-    }
-
     fn record_bytes_out(&self, bytes: usize) {
         let Ok(replica) = &self.replica else { return };
         match self.reader {
@@ -283,7 +268,8 @@ impl Fetch {
             },
         };
         let replica = topic.and_then(|topic| locate::replica_even_if_stalled(&self.services, topic, partition));
-        PartitionFetch { partition, params, position, reader, bytes_max: bytes(params.partition_max_bytes), replica }
+        let (bytes_max, has_missed_first_read) = (bytes(params.partition_max_bytes), AtomicBool::new(false));
+        PartitionFetch { partition, params, position, reader, bytes_max, replica, has_missed_first_read }
     }
 
     fn is_from_follower(&self) -> bool {
@@ -302,11 +288,8 @@ impl Fetch {
                 bytes_max: requested.bytes_max.min(self.bytes_max - results.bytes.min(self.bytes_max)),
                 at_least_one: results.bytes == 0 && !self.is_throttled,
             };
-            let Some(fetched) = requested.read(limits, arrival, &self.closer_brokers) else {
-                results.is_stalled = true;
-                results.partitions.push(Err(ErrorCode::KafkaStorageError));
-                continue;
-            };
+            let (fetched, status) = requested.read(limits, arrival, &self.closer_brokers);
+            results.statuses.push(status);
             match &fetched {
                 Ok(fetched) => {
                     results.bytes += length(fetched) + size_of_val(&fetched.aborted_transactions[..]);
@@ -320,7 +303,7 @@ impl Fetch {
                         results.has_new_high_watermark |= known < fetched.high_watermark;
                     }
                 }
-                Err(_) => results.is_final = true,
+                Err(_) => results.is_final |= status == ReadStatus::Read,
             }
             results.partitions.push(fetched);
         }
@@ -338,20 +321,12 @@ impl Fetch {
                 }
             }
             let wait = DelayedFetch::new();
-            for (requested, fetched) in self.requested().zip(&results.partitions) {
-                if let (Ok(replica), Ok(fetched)) = (&requested.replica, fetched) {
-                    let delay =
-                        || replica.delay_fetch(&wait, &requested.position, &requested.reader, fetched.max_offset);
-                    results.is_stalled |= replica.unless_stalled(delay).is_none();
-                }
-            }
+            let busy = self.delay(&wait, results);
             // Appends may arrive faster than a fetch of many partitions can read them.
             if std::mem::replace(&mut is_repeated, true) && wait.is_notified() {
                 time::sleep(BUSY_PAUSE).await;
             }
-            let until =
-                if results.is_stalled { self.deadline.min(time::now() + STALL_POLL_INTERVAL) } else { self.deadline };
-            let is_woken = time::timeout_at(until, self.woken(&wait)).await.is_ok() || results.is_stalled;
+            let is_woken = time::timeout_at(self.deadline, self.woken_or_released(&wait, &busy)).await.is_ok();
             if is_woken && self.follower.is_some() {
                 // Produce requests that have already arrived then share this response.
                 task::yield_now().await;
@@ -500,6 +475,7 @@ impl Fetch {
         let mut leaders = CurrentLeaders::new(self.services.view(&image, &self.context));
         let mut response = empty(&self.context, ErrorCode::None, results.bytes);
         response.session_id = session_id;
+        let sent = sent.into_iter().zip(results.statuses).map(|(sent, status)| sent && status != ReadStatus::Omitted);
         let mut read = results.partitions.into_iter().zip(sent);
         for topic in self.topics {
             let mut partitions = Vec::new();

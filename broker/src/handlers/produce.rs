@@ -4,8 +4,8 @@
 //! acks=all the response waits for the high watermark, while later requests on the connection proceed. They do not
 //! start while a transaction is being verified, so batches keep their order.
 //!
-//! A batch for a stalled disk waits for at most two seconds, and is then rejected. If its own write hangs, its outcome
-//! is unknown, and its retry is appended behind it.
+//! A batch for a stalled replica waits for at most two seconds, and is then rejected. If its own write hangs, its
+//! outcome is unknown, and its retry is appended behind it.
 
 mod transactional;
 mod validation;
@@ -44,7 +44,7 @@ use protocol::{
 };
 use requests::authorizer::{AclOperation, Resource};
 use runtime::{
-    buggify, mutated, rand, sometimes,
+    buggify, mutated, rand, sometimes, task,
     time::{self, Instant},
 };
 use std::{sync::Arc, time::Duration};
@@ -254,8 +254,8 @@ async fn append_batch(services: &Services, batch: ValidBatch) -> Result<LogAppen
     isolate(isolated_from, header, append).await?.map_err(Rejection::Append)
 }
 
-/// Runs an append. Given its replica, runs it in another task, so that the connection can go on to other log
-/// directories if the write hangs. A broker with one directory saves that cost.
+/// Runs an append. Given its replica, isolates it, so that the connection can go on to other log
+/// directories if the write hangs.
 async fn isolate<T: Send + 'static>(
     replica: Option<Arc<Partition>>,
     header: BatchHeader,
@@ -263,12 +263,12 @@ async fn isolate<T: Send + 'static>(
 ) -> Result<T, Rejection> {
     let Some(replica) = replica else { return Ok(append.await) };
     Box::pin(async move {
-        let disk = replica.disk();
-        let rejection = if !replica.wait_for_disk().await {
+        let hangs = replica.unresponsive(STALL_WAIT_MAX + 2 * STALL_POLL_INTERVAL);
+        let rejection = if replica.rejects_appends() {
             Rejection::Append(AppendRejection::Stalled.into())
-        } else if let Some(appended) = disk.isolate(STALL_WAIT_MAX + 2 * STALL_POLL_INTERVAL, append).await {
+        } else if let Some(appended) = task::isolate(append, hangs).await {
             return Ok(appended);
-        } else if disk.has_timed_out() {
+        } else if replica.disk().has_timed_out() {
             Rejection::Code(ErrorCode::KafkaStorageError)
         } else {
             Rejection::Code(ErrorCode::RequestTimedOut)

@@ -8,7 +8,6 @@ use super::context::{monotonic_now, wall_now};
 use super::flushing::PendingFlush;
 use super::purgatory::DelayedProduce;
 use super::rejection::AppendRejection;
-use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
@@ -124,13 +123,6 @@ pub struct LogAppendResult {
 }
 
 impl Partition {
-    /// Returns whether the replica is not the leader yet and has seen no leader epoch after the first.
-    pub fn awaits_first_leadership(&self) -> bool {
-        let state = &self.replica.lock().state;
-        matches!(state.role(), ReplicaRole::Follower | ReplicaRole::BecomingLeader(_))
-            && state.leader_epoch() <= LeaderEpoch(0)
-    }
-
     /// Waits while a leader makes its next leader epoch durable, and returns whether the replica then leads. In Kafka
     /// an append waits for the lock of `Partition.makeLeader`.
     pub async fn wait_for_next_epoch(&self) -> bool {
@@ -165,6 +157,7 @@ impl Partition {
     ) -> Result<LogAppendResult, AppendError> {
         let mut replica = self.replica.lock();
         if let Some(first) = headers.first().filter(|first| first.producer_id.0 >= 0 && replica.state.is_leader()) {
+            self.admit_producer(&replica, first)?;
             self.record_stalled_batches(&mut replica);
             replica.check_tentative_sequence(first).map_err(storage::AppendError::from)?;
         }

@@ -108,6 +108,8 @@ pub struct ReplicaContext {
     pub assignments: mpsc::UnboundedSender<DirAssignment>,
     /// The rate limits for throttled replicas.
     pub throttles: Throttles,
+    /// The limit on producer state.
+    pub producers: Arc<super::producer_limit::ProducerLimit>,
     /// The clock for retention and expiration.
     pub expiry: SharedExpiryClock,
     /// One semaphore per log directory, which limits concurrent quarantine copies.

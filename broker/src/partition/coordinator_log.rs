@@ -49,7 +49,7 @@ impl Partition {
         batch: &mut [u8],
         header: BatchHeader,
     ) -> Result<LogAppendResult, AppendError> {
-        let mut replica = self.replica.lock();
+        let mut replica = self.replica.lock_to_write();
         check_append(&replica, leader_epoch)?;
         self.append_locked(&mut replica, NOT_TRANSACTIONAL, batch, &[header], Acks::All)
     }

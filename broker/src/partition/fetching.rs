@@ -81,8 +81,8 @@ pub struct LogReadResult {
     pub uncached_bytes: Option<usize>,
     /// The log generation at which the records were located.
     pub(super) generation: u64,
-    /// Whether a follower located the records.
-    pub(super) is_from_follower: bool,
+    /// The file of the records, pinned when they were located.
+    pub(super) pinned: Option<disk::File>,
 }
 
 /// The records that a read found, with their aborted transactions if the reader needs them.
@@ -170,19 +170,20 @@ impl Partition {
     }
 
     /// Makes the sending of these records fail if a truncation removes them, which closes the connection. Returns false
-    /// if the log was truncated or moved already, or if its disk is stalled, because sending might then block.
+    /// if the log was truncated or moved already, or if it is stalled, because sending might then block.
     ///
     /// A follower also copies the records, because it may truncate at any time. A leader keeps `sendfile`, with the
     /// remaining risk that [`PinMode::ZeroCopy`] describes.
     #[must_use]
     pub fn pin(&self, fetched: &mut LogReadResult) -> bool {
         let Some(LogSlice { slice, .. }) = &mut fetched.records else { return true };
-        let mode = if fetched.is_from_follower { PinMode::Copy } else { PinMode::ZeroCopy };
-        // In this order, either the pin or the generation notices each truncation.
-        if mutated!("truncated-while-sent", !slice.is_empty(), false) {
-            slice.file = slice.file.pinned(mode);
+        // The pin was taken under the lock, so it also notices a truncation that the summary does not show yet.
+        if let Some(pinned) =
+            fetched.pinned.take().filter(|_| mutated!("truncated-while-sent", !slice.is_empty(), false))
+        {
+            slice.file = pinned;
         }
-        self.unless_stalled(|| self.replica.lock().log_generation()) == Some(fetched.generation)
+        self.summary().log_generation == fetched.generation && self.is_responsive()
     }
 
     async fn on_disk_thread<T: Send + 'static>(
@@ -254,7 +255,9 @@ impl Partition {
         if let (FetchOrigin::Consumer { isolation, .. }, None) = (reader, diverging) {
             self.emit_served(&replica, *isolation, position.fetch_offset, &found, last_stable_offset);
         }
+        let mode = if replica.state.is_elected() { PinMode::ZeroCopy } else { PinMode::Copy };
         Ok(LogReadResult {
+            pinned: found.records.as_ref().map(|records| records.slice.file.pinned(mode)),
             records: found.records,
             aborted_transactions: found.aborted_transactions,
             diverging,
@@ -265,7 +268,6 @@ impl Partition {
             max_offset,
             uncached_bytes,
             generation: replica.log_generation(),
-            is_from_follower: !replica.state.is_elected(),
         })
     }
 

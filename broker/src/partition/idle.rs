@@ -136,7 +136,7 @@ impl Drop for IdleWatch {
 
 impl Partition {
     /// Starts a watch that reports the replica to `changes` once the condition no longer holds. Returns `None` if it
-    /// does not hold now, or if the disk is stalled.
+    /// does not hold now, or if the replica is busy.
     pub fn watch(&self, condition: IdleCondition, changes: &Arc<ChangedReplicas>) -> Option<IdleWatch> {
         let start = || {
             let mut replica = self.replica.lock();
@@ -149,7 +149,7 @@ impl Partition {
                 IdleWatch(link)
             })
         };
-        self.unless_stalled(start).flatten()
+        self.unless_busy(start).flatten()
     }
 }
 

@@ -102,7 +102,7 @@ impl Partition {
         self.replica.lock().log.size_from(offset)
     }
 
-    /// Calls `append` once the disk is not stalled, and again after the swap if it finds the log frozen. In Kafka an
+    /// Calls `append` in its turn, and again after the swap if it finds the log frozen. In Kafka an
     /// append waits for the lock of the swap (`Partition.maybeReplaceCurrentWithFutureReplica`).
     ///
     /// # Errors
@@ -111,13 +111,9 @@ impl Partition {
         &self,
         mut append: impl FnMut() -> Result<LogAppendResult, AppendError>,
     ) -> Result<LogAppendResult, AppendError> {
-        loop {
-            match self.unless_stalled(&mut append) {
-                Some(Err(AppendError::Rejected(AppendRejection::Frozen))) => break,
-                Some(result) => return result,
-                None if Box::pin(self.wait_for_disk()).await => {}
-                None => return Err(AppendRejection::Stalled.into()),
-            }
+        match self.append_in_turn(&mut append).await {
+            Err(AppendError::Rejected(AppendRejection::Frozen)) => {}
+            result => return result,
         }
         // Boxed, so that other appends do not allocate room for this future.
         Box::pin(self.wait_until_unfrozen()).await;

@@ -223,7 +223,7 @@ impl Partition {
 }
 
 impl DelayedProduce {
-    /// Waits until the batch is committed or the deadline passes. It times out early if the disk stalls for seconds,
+    /// Waits until the batch is committed or the deadline passes. It times out early if the replica stalls for seconds,
     /// because followers cannot fetch the batch, and the responses behind it may be for other disks.
     ///
     /// # Errors
@@ -238,7 +238,7 @@ impl DelayedProduce {
         let committed = async {
             runtime::select! {
                 result = self.wait() => result,
-                () = async { partition.disk().unresponsive(super::STALL_WAIT_MAX).await } => Err(AckError::TimedOut),
+                () = partition.unresponsive(super::STALL_WAIT_MAX) => Err(AckError::TimedOut),
             }
         };
         let outcome = time::timeout_at(

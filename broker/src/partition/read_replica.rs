@@ -58,7 +58,7 @@ impl Replica {
             max_offset: position.fetch_offset,
             uncached_bytes: None,
             generation: self.log_generation(),
-            is_from_follower: !self.state.is_elected(),
+            pinned: None,
         }
     }
 }

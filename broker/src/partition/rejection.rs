@@ -28,6 +28,16 @@ pub enum AppendRejection {
     /// A call on the log's disk has been blocked for seconds (`KAFKA_STORAGE_ERROR`).
     #[error("the log directory does not respond")]
     Stalled,
+    /// The batch is a producer's first, and the broker has no room for its state (`POLICY_VIOLATION`). A retry would
+    /// not help, because producers expire only after hours.
+    #[error(
+        "the partition has {producers} producer ids and the broker has reached gregor.producer.ids.max: reuse \
+         producers, raise that limit, or lower producer.id.expiration.ms"
+    )]
+    TooManyProducers {
+        /// The number of producer ids in the partition.
+        producers: usize,
+    },
     /// A batch would open a transaction without a valid verification guard (`INVALID_TXN_STATE`).
     #[error("the partition is not verified to be in the transaction")]
     Unverified,
@@ -41,6 +51,7 @@ impl AppendRejection {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             Self::Offline | Self::Frozen | Self::Stalled => ErrorCode::KafkaStorageError,
+            Self::TooManyProducers { .. } => ErrorCode::PolicyViolation,
             Self::Unverified => ErrorCode::InvalidTxnState,
         }
     }

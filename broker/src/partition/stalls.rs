@@ -1,11 +1,14 @@
-//! A replica on a stalled or hung disk, where a blocked call may hold the replica's lock.
+//! A replica on a slow or hung disk, where a blocked call may hold the replica's lock.
 //!
-//! A task that works for this replica alone waits for the lock. A task that also works for other log directories uses
-//! [`Partition::unless_stalled`]. Once the disk has timed out, a lock that is still held is replaced by that of an
-//! empty offline replica. `broker/src/replica_manager/monitoring.rs` describes the whole mechanism.
+//! A task that works for this replica alone waits for the lock. A task that also works for others uses
+//! [`Partition::unless_busy`] if it can come back later, and otherwise [`Partition::unless_stalled`]. Once the disk has
+//! timed out, a lock that is still held is replaced by that of an empty offline replica.
+//! `broker/src/replica_manager/monitoring.rs` describes the whole mechanism.
 
+use super::appending::{AppendError, LogAppendResult};
 use super::changes::TrackedLog;
 use super::context::monotonic_now;
+use super::rejection::AppendRejection;
 use super::state::PartitionState;
 use super::{Partition, Replica};
 use collections::SortedMap;
@@ -23,9 +26,10 @@ pub const STALL_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The interval at which work that skipped a stalled replica tries again.
 pub const STALL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The age of a stall from which requests that cannot wait without blocking get an error. It is longer than the pauses
-/// with which Linux throttles writers.
+/// The age of a stall from which requests that cannot wait without blocking get an error.
 const STALL_ERROR_AFTER: Duration = Duration::from_millis(500);
+/// How long a fetch waits for a read on a disk with an overdue call, which may be that read.
+const READ_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of producers in [`StalledBatches`].
 const PRODUCERS_MAX: usize = 256;
 
@@ -54,15 +58,35 @@ impl Partition {
         self.replica.disk()
     }
 
-    /// Runs `work`, which calls this replica. Returns `None` instead of waiting if the disk is stalled; the calls from
+    /// Runs `work`, which calls this replica. Returns `None` instead of waiting if it is stalled; the calls from
     /// then on have had no effect.
     pub fn unless_stalled<R>(&self, work: impl FnOnce() -> R) -> Option<R> {
         self.replica.unless_stalled(work)
     }
 
-    /// Returns whether the disk has been stalled for so long that a request should fail rather than block.
+    /// Like [`Self::unless_stalled`], but does not wait for a slow write either.
+    pub fn unless_busy<R>(&self, work: impl FnOnce() -> R) -> Option<R> {
+        self.replica.unless_busy(work)
+    }
+
+    /// Waits until it is worth calling [`Self::unless_busy`] again.
+    pub async fn released(&self) {
+        self.replica.released().await;
+    }
+
+    /// Returns whether the replica is not stalled, and its disk has not timed out.
+    pub fn is_responsive(&self) -> bool {
+        self.replica.stalled_for().is_none() && !self.replica.has_timed_out()
+    }
+
+    /// Waits until the replica has been stalled for `patience`, or its disk has timed out.
+    pub async fn unresponsive(&self, patience: Duration) {
+        self.replica.unresponsive(patience).await;
+    }
+
+    /// Returns whether the replica has been stalled for so long that a request should fail rather than block.
     pub fn is_stalled(&self) -> bool {
-        self.disk().stalled_for().is_some_and(|age| age >= STALL_ERROR_AFTER)
+        self.replica.stalled_for() >= Some(STALL_ERROR_AFTER)
     }
 
     /// Like [`Self::expect_retry`], for any batch that fails while the replica's lock may be held.
@@ -93,23 +117,31 @@ impl Partition {
         }
     }
 
-    /// Waits for the end of a stall, and returns `false` if it lasts for longer than [`STALL_WAIT_MAX`].
-    pub async fn wait_for_disk(&self) -> bool {
-        while let Some(age) = self.disk().stalled_for() {
-            if age >= STALL_WAIT_MAX {
-                runtime::reachable!("produce is rejected because the disk is stalled");
-                return false;
-            }
-            time::sleep(STALL_POLL_INTERVAL).await;
-        }
-        true
+    /// Returns whether the replica has been stalled for [`STALL_WAIT_MAX`], so that appends no longer wait.
+    pub fn rejects_appends(&self) -> bool {
+        self.replica.stalled_for() >= Some(STALL_WAIT_MAX)
     }
 
-    /// Awaits work on the disk's threads, and returns `None` if the disk stalls first.
+    /// Calls `append` after the earlier appends and the readers' turn, unless a stall lasts for [`STALL_WAIT_MAX`].
+    pub(super) async fn append_in_turn(
+        &self,
+        append: impl FnMut() -> Result<LogAppendResult, AppendError>,
+    ) -> Result<LogAppendResult, AppendError> {
+        self.replica.write(STALL_WAIT_MAX, append).await.unwrap_or_else(|| {
+            runtime::reachable!("produce is rejected because the disk is stalled");
+            Err(AppendRejection::Stalled.into())
+        })
+    }
+
+    /// Awaits work on the disk's threads, and returns `None` if the disk or that work stalls first.
     pub async fn until_stalled<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let stalled = async {
+            let (disk, started) = (self.disk(), time::now());
+            disk.timed_out_or(|| disk.is_stalled() || started.elapsed() >= READ_WAIT_MAX).await;
+        };
         runtime::select! {
             output = work => Some(output),
-            () = async { self.disk().unresponsive(Duration::ZERO).await } => None,
+            () = stalled => None,
         }
     }
 }

@@ -90,6 +90,7 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
     let (lag_max, expiry) = (LAG_MAX, SharedExpiryClock::default());
     let quarantine_permits = vec![Semaphore::new(1)];
     let context = ReplicaContext {
+        producers: Arc::default(),
         local,
         lag_max,
         transaction_timeout_max_ms: 900_000,

@@ -22,7 +22,7 @@ impl Partition {
     /// Records `bytes` sent to a follower in the metrics and the leader's replication quota.
     pub fn on_sent_to_follower(&self, bytes: u64) {
         self.traffic.replication_bytes_out.add(bytes);
-        if self.unless_stalled(|| self.replica.lock().throttled.leader) == Some(true) {
+        if self.summary().is_throttled_leader {
             self.context.throttles.leaders.record(bytes, monotonic_now());
         }
     }

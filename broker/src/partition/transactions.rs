@@ -109,6 +109,7 @@ impl Partition {
         let mut replica = self.replica.lock();
         replica.state.check_append(acks == Acks::All)?;
         let source = AppendSource::Client(version);
+        self.admit_producer(&replica, &header)?;
         replica.check_verified(source, &header, guard)?;
         self.record_stalled_batches(&mut replica);
         replica.check_tentative_sequence(&header).map_err(storage::AppendError::from)?;
@@ -140,7 +141,7 @@ impl Partition {
         header: BatchHeader,
         guard: &VerificationGuard,
     ) -> Result<LogAppendResult, AppendError> {
-        let mut replica = self.replica.lock();
+        let mut replica = self.replica.lock_to_write();
         check_append(&replica, leader_epoch)?;
         replica.check_guard(&header, Some(guard))?;
         let source = AppendSource::Coordinator(TransactionVersion::V0);
@@ -162,7 +163,7 @@ impl Partition {
         let header = BatchHeader::parse(&batch).expect("an encoded marker has a header");
         let order = mutated!("late-marker-of-same-epoch", decided_at, decided_at.filter(|_| !version.bumps_epoch()))
             .map(|offset| (coordinator_epoch, offset));
-        let mut replica = self.replica.lock();
+        let mut replica = self.replica.lock_to_write();
         check_append(&replica, leader_epoch)?;
         if let Some(offset) = order.and_then(|order| replica.transactions.appended_marker(producer.id, order)) {
             let is_open = replica.log.producers().has_open_transaction(producer);

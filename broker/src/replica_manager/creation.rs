@@ -92,9 +92,7 @@ impl ReplicaManager {
         let hosted = self.replicas.lock().hosted.get(&tp).cloned();
         match hosted {
             Some(HostedPartition::Creating(_)) => true,
-            Some(HostedPartition::Online(partition)) => {
-                partition.unless_stalled(|| partition.awaits_first_leadership()) == Some(true)
-            }
+            Some(HostedPartition::Online(partition)) => partition.awaits_first_leadership(),
             None => false,
         }
     }

@@ -149,6 +149,7 @@ impl ReplicaManager {
             failures,
             assignments,
             throttles: Throttles::new(&config.properties),
+            producers: Arc::default(),
             expiry: SharedExpiryClock::default(),
             quarantine_permits: opened.iter().map(|_| Semaphore::new(QUARANTINE_COPIES_MAX)).collect(),
             repairs: PendingRepairs::default(),

@@ -1,15 +1,20 @@
-//! Hung log directories: a disk whose calls never return affects only its own partitions.
+//! Slow and hung log directories: a slow call affects only its own partition, and a disk whose calls never return only
+//! its own partitions.
 //!
-//! The runtime blocks only the task that made the call, and reports the disk as *stalled*
-//! (`crates/runtime/src/disk/health.rs`). That task may hold the lock of a replica or a coordinator's shard.
+//! The runtime blocks only the task that made the call. That task may hold the lock of a replica or a coordinator's
+//! shard. The replica is then *busy*, and after a second *stalled* (`crates/runtime/src/disk/lock.rs`). All replicas of
+//! a disk are stalled if it answers nothing (`crates/runtime/src/disk/health.rs`).
 //!
-//! - During a stall no new work starts on the disk. Produce waits briefly, Fetch and the replica fetchers skip its
-//!   partitions, other requests get a retriable error, and metadata updates are deferred ([`super::updates`]).
+//! - A busy replica causes no error. Appends queue, and take turns with all other work. Fetch and the replica fetchers
+//!   go on with their other partitions.
+//! - No new work starts on a stalled replica. Produce waits briefly, Fetch and the replica fetchers skip it, other
+//!   requests get a retriable error, and metadata updates are deferred ([`super::updates`]).
 //! - A task that serves several directories is never the one that stays blocked: it gives the work to another task or
 //!   thread, or it is replaced, like a replica fetcher. The exception is a connection whose Fetch or coordinator
 //!   request makes the call that hangs. Its client times out and reconnects.
-//! - After `gregor.log.dir.io.timeout.ms` the directory fails as after an I/O error, so the next heartbeat makes the
-//!   controller move the leaderships (KIP-858). A call that returns later reports an error and is not acknowledged.
+//! - After `gregor.log.dir.io.timeout.ms` without an answer the directory fails as after an I/O error, so the next
+//!   heartbeat makes the controller move the leaderships (KIP-858). A call that returns later reports an error and is
+//!   not acknowledged.
 
 use super::{FetcherCommand, ReplicaManager};
 use crate::partition::STALL_WAIT_MAX;
@@ -31,22 +36,22 @@ impl ReplicaManager {
     async fn monitor(self: &Arc<Self>, dir_index: usize) {
         let disk = &self.directories[dir_index].disk;
         let timeout = Duration::from_millis(self.properties.unsigned("gregor.log.dir.io.timeout.ms"));
-        let on_stall = || {
-            tracing::warn!(directory = %disk.root(), "log directory is stalled: a read or write does not return");
+        let on_overdue = || {
+            tracing::warn!(directory = %disk.root(), "log directory is slow: a read or write has not returned");
             self.send_to_fetchers(FetcherCommand::Restart);
         };
-        disk.monitor(mutated!("hung-directory-never-fails", timeout, Duration::MAX), on_stall).await;
+        let timeout = mutated!("slow-directory-fails", timeout, Duration::ZERO);
+        disk.monitor(mutated!("hung-directory-never-fails", timeout, Duration::MAX), on_overdue).await;
         reachable!("a hung log directory timed out");
         tracing::error!(directory = %disk.root(), ?timeout, "log directory timed out: an operation does not return");
         self.send_to_fetchers(FetcherCommand::Restart);
-        self.replicas.lock().updating.remove(&dir_index);
+        self.replicas.lock().updating.retain(|_, partition| partition.directory() != dir_index);
         self.fail_directory(dir_index);
     }
 
-    /// Waits until any log directory has been stalled for seconds, or has timed out. Tasks may then never end.
+    /// Waits until any log directory has had an overdue call for seconds, or has timed out. Tasks may then never end.
     pub async fn any_directory_hangs(&self) {
-        select_all(self.directories.iter().map(|directory| Box::pin(directory.disk.unresponsive(STALL_WAIT_MAX))))
-            .await;
+        select_all(self.directories.iter().map(|directory| Box::pin(directory.disk.blocked(STALL_WAIT_MAX)))).await;
     }
 
     /// Returns whether the broker can go on if a log directory hangs.

@@ -547,6 +547,7 @@ const OFFLINE: simulated::DiskFaults = simulated::DiskFaults {
     hung: false,
     slow_read: 0,
     slow_append: 0,
+    throttled_write_ms: 0,
     no_space: false,
     offline: true,
 };

@@ -1,8 +1,8 @@
 //! Metadata updates: which replicas an image affects, and how it reaches them without waiting for a disk.
 //!
 //! An update takes the replica's lock, and may rename its directory or write a marker file. Updates therefore run on
-//! another thread, which is left behind if it blocks. A replica is *deferred* if its disk is stalled, or an earlier
-//! update in its log directory was left behind. It gets no updates until a background task has brought it up to the
+//! another thread, which is left behind if it blocks. A replica is *deferred* if it is stalled, or an earlier
+//! update of it was left behind. It gets no updates until a background task has brought it up to the
 //! latest image and configuration in one step, as if the metadata had arrived late.
 
 use super::removal::observe_quarantine;
@@ -42,7 +42,7 @@ impl ReplicaManager {
         self.update_each(removed, |this, image, tp| this.remove(image, tp));
         let reconfigured = Arc::new(ConfigChanges::new(&changes.configs, self.context.local));
         if reconfigured.all_topics {
-            self.configure_throttles(image);
+            self.configure_limits(image);
         }
         self.reconcile_each(changes.partitions.iter().copied(), reconfigured.clone());
         if !reconfigured.is_empty() {
@@ -61,7 +61,7 @@ impl ReplicaManager {
     fn activate(self: &Arc<Self>, image: &Image) {
         self.replicas.lock().is_active = true;
         self.check_min_insync_replicas(image);
-        self.configure_throttles(image);
+        self.configure_limits(image);
         let assigned = image.partitions().filter(|(_, state)| state.replicas.contains(&self.context.local));
         self.reconcile_each(assigned.map(|(tp, _)| tp), Arc::default());
         self.resume_moves(image);
@@ -147,10 +147,10 @@ impl ReplicaManager {
         if replicas.deferred.contains(&tp) {
             return;
         }
-        let open = replicas.open_log_of(tp).map(|partition| (partition.directory(), partition));
-        if let Some((dir_index, partition)) = open.clone() {
-            let disk = &self.directories[dir_index].disk;
-            if disk.is_stalled() || replicas.updating.contains_key(&dir_index) && !disk.has_timed_out() {
+        let open = replicas.open_log_of(tp);
+        if let Some(partition) = open.clone() {
+            let is_blocked = !partition.is_responsive() || replicas.updating.contains_key(&tp);
+            if is_blocked && !partition.disk().has_timed_out() {
                 reachable!("metadata update is deferred because the disk is stalled");
                 replicas.deferred.insert(tp);
                 if !std::mem::replace(&mut replicas.is_catching_up, true) {
@@ -158,13 +158,13 @@ impl ReplicaManager {
                 }
                 return;
             }
-            replicas.updating.insert(dir_index, partition);
+            replicas.updating.insert(tp, partition);
         }
         drop(replicas);
         update(&self.context.image.get());
         // `open` outlives the lock, because dropping the last reference to a replica closes its files.
-        if let Some((dir_index, _)) = open {
-            self.replicas.lock().updating.remove(&dir_index);
+        if open.is_some() {
+            self.replicas.lock().updating.remove(&tp);
         }
     }
 

@@ -14,6 +14,7 @@ mod leases;
 mod partitions;
 mod producers;
 mod request;
+mod slow;
 
 pub use partitions::FetcherPartitions;
 
@@ -292,7 +293,8 @@ impl Fetcher {
                 };
                 let Some(sent) = self.session.position(&tp).copied() else { continue };
                 let Some(partition) = self.followed.current(&tp, sent.leader_epoch) else { continue };
-                match process_partition(&partition, &sent, data) {
+                let Some(step) = self.process_unless_slow(&partition, &sent, data) else { continue };
+                match step {
                     FetchStep::Done(copied) => {
                         let end = partition.status().log_end_offset;
                         self.followed.on_success(&tp, sent.leader_epoch, Offset(data.high_watermark) <= end);

@@ -1,4 +1,4 @@
-//! Tests of a log directory that hangs. Durations are in virtual time.
+//! Tests of a log directory that hangs or is slow. Durations are in virtual time.
 
 use crate::data::fetch_request;
 use crate::support::{Cluster, batch, batch_of, create_topic, eventually, leader, produce, produce_request, run};
@@ -86,5 +86,24 @@ fn pipelined_batch_does_not_overtake_one_that_stall_rejected() {
         cluster.set_second_disk_faults(1, DiskFaults::default());
         assert_eq!(send(1).await, ErrorCode::OutOfOrderSequenceNumber);
         assert_eq!([send(0).await, send(1).await], [ErrorCode::None; 2]);
+    });
+}
+
+#[test]
+fn fetch_serves_other_partition_during_slow_append_and_waits_for_its_turn_otherwise() {
+    run(4, || async {
+        let (cluster, connection, [slow, other]) = hung_node().await;
+        cluster.set_second_disk_faults(1, DiskFaults { throttled_write_ms: 900, ..DiskFaults::default() });
+        assert_eq!(produce(&connection, "orders", slow, batch(&["b"]), 1).await.error_code, 0);
+        let fetch = async |indexes: &[i32]| {
+            let mut request = fetch_request("orders", TopicId::ZERO, 0, 1, 5_000);
+            let first = request.topics[0].partitions[0].clone();
+            request.topics[0].partitions = indexes.iter().map(|index| first.clone().with_partition(*index)).collect();
+            let results = connection.call_at(12, &request).await.unwrap().responses.remove(0).partitions.into_iter();
+            let results = results.map(|it| (it.error_code, it.high_watermark, it.records.unwrap_or_default().len()));
+            Vec::from_iter(results.map(|(error, high_watermark, bytes)| (error, high_watermark, bytes > 0)))
+        };
+        assert_eq!(fetch(&[slow, other]).await, [(0, 2, false), (0, 1, true)]);
+        assert_eq!(fetch(&[slow]).await, [(0, 2, true)]);
     });
 }

@@ -1,15 +1,19 @@
-//! Tests of the socket server's limits on connections, memory and idleness, on the listeners of brokers and controllers.
+//! Tests of the limits on connections, memory, idleness and what clients hold, on brokers and controllers.
 
 use crate::{
     authentication::{self, login},
     data::fetch_request,
-    support::{Cluster, RELAXED_LIMITS, RawConnection, batch, connect_to_leader, create_topic, produce_request, run},
+    support::{
+        Cluster, RELAXED_LIMITS, RawConnection, batch, batch_of, connect_to_leader, create_topic, produce,
+        produce_request, run,
+    },
 };
 use bytes::BytesMut;
 use client::Connection;
 use protocol::{
+    error_code::ErrorCode,
     frame::{decode_response, encode_request},
-    ids::TopicId,
+    ids::{ProducerEpoch, ProducerId, Sequence, TopicId},
     messages::{ApiVersionsRequest, FetchRequest, ProduceRequest},
 };
 use runtime::{net::Stream, task, time};
@@ -141,5 +145,52 @@ fn controller_limits_connections_of_principals_without_cluster_action() {
             }
             assert_eq!(served, expected, "{user}");
         }
+    });
+}
+
+#[test]
+fn unread_fetch_response_loses_its_connection_only_when_its_segment_is_deleted() {
+    for (retention_ms, is_sent) in [("20000", false), ("-1", true)] {
+        run(20, move || async move {
+            let configs = [
+                ("log.retention.ms", retention_ms),
+                ("log.retention.check.interval.ms", "1000"),
+                ("log.segment.delete.delay.ms", "1000"),
+            ];
+            let (_cluster, connection) = single_node(&configs).await;
+            for _ in 0..8 {
+                connection.call_at(9, &large_produce(900_000)).await.unwrap();
+            }
+            let mut fetch = fetch_request("orders", TopicId::ZERO, 0, 1, 0).with_max_bytes(i32::MAX);
+            fetch.topics[0].partitions[0].partition_max_bytes = i32::MAX;
+            let mut unread = RawConnection::connect(&Cluster::address(1)).await;
+            unread.send_request(1, 12, &fetch).await;
+            time::sleep(Duration::from_secs(60)).await;
+            assert_eq!(unread.next().await.is_some(), is_sent);
+        });
+    }
+}
+
+#[test]
+fn producer_limit_rejects_only_new_producers_of_the_full_partition_and_forgets_none() {
+    run(21, || async {
+        let configs = [
+            ("gregor.producer.ids.max", "2"),
+            ("producer.id.expiration.ms", "30000"),
+            ("log.retention.check.interval.ms", "1000"),
+        ];
+        let (_cluster, connection) = single_node(&configs).await;
+        create_topic(&connection, "audit", 1, 1, &[]).await;
+        let send = async |topic, id, sequence| {
+            let batch = batch_of(&["a"], ProducerId(id), ProducerEpoch(0), Sequence(sequence));
+            let result = produce(&connection, topic, 0, batch, -1).await;
+            if result.error_code == 0 { Ok(result.base_offset) } else { Err(ErrorCode::from_wire(result.error_code)) }
+        };
+        assert_eq!([send("orders", 1, 0).await, send("orders", 2, 0).await], [Ok(0), Ok(1)]);
+        assert_eq!(send("orders", 3, 0).await, Err(ErrorCode::PolicyViolation));
+        assert_eq!([send("orders", 1, 0).await, send("orders", 1, 1).await], [Ok(0), Ok(2)]);
+        assert_eq!(send("audit", 3, 0).await, Ok(0));
+        time::sleep(Duration::from_secs(60)).await;
+        assert_eq!(send("orders", 3, 0).await, Ok(3));
     });
 }

@@ -10,6 +10,7 @@
 
 mod cache;
 
+pub use cache::removed_open_files;
 pub(crate) use cache::{CachedDescriptor, close_idle, remove, rename, tick};
 
 use rustix::{

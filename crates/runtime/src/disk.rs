@@ -12,6 +12,7 @@
 //! A synchronous operation that does wait for the device blocks only its own task, and `disk/health.rs` detects it.
 
 mod health;
+mod holds;
 mod lock;
 mod page_cache;
 mod pinning;
@@ -21,6 +22,7 @@ mod real;
 pub(crate) use health::DiskHealth;
 #[cfg(feature = "simulation")]
 pub(crate) use health::timeout_error;
+pub(crate) use holds::LockHolds;
 pub use lock::DiskLock;
 pub use page_cache::{CacheMiss, cached_only, prefetch};
 pub use pinning::PinMode;
@@ -506,6 +508,11 @@ impl File {
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.set_modified(millis),
         }
+    }
+
+    /// Returns whether this process has removed or replaced the file, so that only its handles keep it on the disk.
+    pub fn is_removed(&self) -> bool {
+        either!(&self.0, Handle, real => real.descriptor.is_removed(), file => file.is_removed())
     }
 
     /// Returns whether the length is zero.

@@ -10,8 +10,8 @@
 //! - [`in_long_steps`] keeps one processor free of requests that list thousands of groups or partitions.
 //! - [`before_long_step`] wakes another thread to poll the sockets. The server calls it before it checks a request of
 //!   more than 64 KiB, other than Produce.
-//! - [`may_block`] gives a thread's other tasks to another thread if a call lasts: disk I/O, a wait for a lock, or a
-//!   consumer's regular expression.
+//! - [`may_block`] gives a thread's other tasks to another thread if a call lasts: disk I/O, or a wait for a lock.
+//!   With [`isolate`], the calling task goes on too.
 //!
 //! In addition, a task that has run for a millisecond yields at its next socket operation. A loop that handles buffered
 //! requests without such an operation checks [`is_time_slice_expired`]. A task that does neither occupies its own
@@ -19,6 +19,7 @@
 
 mod hand_off;
 mod idle_workers;
+mod isolation;
 mod time_slice;
 mod turns;
 
@@ -36,7 +37,8 @@ use tokio::{
     signal::unix::{Signal, SignalKind, signal},
 };
 
-pub use hand_off::{BlockingJob, may_block, run_in_order};
+pub use hand_off::{BlockingJob, may_block, run_in_order, will_block};
+pub use isolation::{BoxedFuture, isolate, run_isolated_work, spawn_movable};
 pub(crate) use time_slice::yield_if_time_slice_expired;
 pub use time_slice::{is_time_slice_expired, unconstrained};
 pub use turns::{taking_turns, yield_to_cheap_work};
@@ -143,18 +145,23 @@ pub fn spawn_detached_thread(name: &str, work: impl FnOnce() + Send + 'static) -
 pub async fn yield_now() {
     #[cfg(feature = "simulation")]
     if crate::simulation::current_process().is_some() {
-        let mut yielded = false;
-        return poll_fn(|context| {
-            if std::mem::replace(&mut yielded, true) {
-                return Poll::Ready(());
-            }
-            context.waker().wake_by_ref();
-            Poll::Pending
-        })
-        .await;
+        return skip_one_poll().await;
     }
     // Unlike a task that wakes itself, this lets the worker poll its sockets first.
     tokio::task::yield_now().await;
+}
+
+/// Is pending once, and wakes its task.
+async fn skip_one_poll() {
+    let mut was_polled = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut was_polled, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// Wakes an idle worker before a step that occupies this thread for milliseconds. Tokio's idle workers do not poll the

@@ -76,6 +76,13 @@ const ALL: &[Difference] = &[
         kafka: "handles one request at a time",
         treatment: Sets(&[("queued.max.requests", "1")]),
     },
+    // KIP-936 proposes a quota.
+    Difference {
+        subject: "a million producer ids on one broker",
+        gregor: "rejects new producers in the partitions with the most",
+        kafka: "accepts them until its heap is full",
+        treatment: Keeps("gregor.producer.ids.max"),
+    },
     // `BrokerSecurityConfigs`.
     Difference {
         subject: "a request before the login",

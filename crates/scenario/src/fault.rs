@@ -249,6 +249,7 @@ pub const ALL: &[FaultSpec] = &[
     )
     .with(Rate, 100),
     internal("disk-stall", Node, "every sync on the node blocks"),
+    internal("disk-throttled", Broker, "each append of a producer keeps its partition busy for 200 ms"),
     fault("disk-full", Node, "the disks are full: writes fail with ENOSPC"),
     internal("disk-error", Node, "some reads and writes fail with EIO, some after a partial write").with(Rate, 20),
     fault("disk-offline", Node, "every operation on the node's data disks fails with EIO"),

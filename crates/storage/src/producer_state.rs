@@ -311,6 +311,11 @@ impl ProducerState {
         self.producers.is_empty() && self.unreplicated.is_empty()
     }
 
+    /// Returns the number of producers.
+    pub fn count(&self) -> usize {
+        self.producers.len()
+    }
+
     /// Returns the state of one producer.
     pub fn get(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&producer_id)

@@ -272,6 +272,7 @@ fn combine<'a>(all: impl Iterator<Item = &'a DiskFaults>) -> DiskFaults {
         stalled_sync: sum.stalled_sync || one.stalled_sync,
         slow_read: sum.slow_read.max(one.slow_read),
         slow_append: sum.slow_append.max(one.slow_append),
+        throttled_write_ms: sum.throttled_write_ms.max(one.throttled_write_ms),
         no_space: sum.no_space || one.no_space,
         offline: sum.offline || one.offline,
         hung: sum.hung || one.hung,

@@ -28,6 +28,7 @@ mod disk_offline;
 mod disk_replaced;
 mod disk_slow;
 mod disk_stall;
+mod disk_throttled;
 mod disks_swapped;
 mod flapping_link;
 mod heartbeat_cut;
@@ -252,6 +253,7 @@ pub fn all() -> &'static [FaultKind] {
         directory_away::LEFT_OUT,
         disk_hang::DIRECTORY,
         disk_hang::DISKS,
+        disk_throttled::KIND,
         quorum::REMOVE_VOTER,
     ]
 }

@@ -53,6 +53,8 @@ struct FetchState {
     batched_until: Option<Instant>,
     /// Whether the log had reached the leader's high watermark after the last response.
     caught_up: bool,
+    /// Whether the last append was slow: see [`super::slow`].
+    is_slow: bool,
     watch: Option<IdleWatch>,
 }
 
@@ -100,6 +102,7 @@ impl FetcherPartitions {
             not_before,
             batched_until: not_before,
             caught_up: false,
+            is_slow: false,
             watch: None,
         };
         let mut partitions = self.partitions.lock();
@@ -151,7 +154,7 @@ impl FetcherPartitions {
                 return false;
             };
             let partition = state.partition.clone();
-            let position = partition.unless_stalled(|| state.position(exceeded, now)).unwrap_or_else(|| {
+            let position = partition.unless_busy(|| state.position(exceeded, now)).unwrap_or_else(|| {
                 state.not_before = Some(now + STALL_POLL_INTERVAL);
                 None
             });
@@ -173,7 +176,7 @@ impl FetcherPartitions {
             let sent = session.position(tp).map(|sent| sent.leader_epoch);
             let is_new = state.not_before == state.batched_until && sent != Some(state.leader_epoch);
             let position = || state.partition.follower_position(state.leader_epoch);
-            is_new && state.partition.unless_stalled(position).flatten().is_some()
+            is_new && state.partition.unless_busy(position).flatten().is_some()
         });
         added.map(|(_, state)| state.batched_until.unwrap_or(Instant::from_nanos(0))).min()
     }
@@ -193,6 +196,21 @@ impl FetcherPartitions {
     /// Records a response without an error, after which the log has `caught_up` with the leader's high watermark or not.
     pub(super) fn on_success(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, caught_up: bool) {
         self.change(tp, leader_epoch, |state| (state.failures, state.caught_up) = (0, caught_up));
+    }
+
+    /// Records whether a partition's last append was slow.
+    pub(super) fn set_slow(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch, is_slow: bool) {
+        self.change(tp, leader_epoch, |state| state.is_slow = is_slow);
+    }
+
+    /// Returns whether a partition's last append was slow, and if so, excludes it from fetches until the next one has
+    /// made the replica busy.
+    pub(super) fn pause_if_slow(&self, tp: &TopicPartition, leader_epoch: LeaderEpoch) -> bool {
+        let is_slow = self.partitions.lock().states.get(tp).is_some_and(|state| state.is_slow);
+        if is_slow {
+            self.change(tp, leader_epoch, |state| state.not_before = Some(time::now() + STALL_POLL_INTERVAL));
+        }
+        is_slow
     }
 
     /// Excludes a partition from the next fetches, with an exponential backoff of at most `backoff_max`.

@@ -9,6 +9,7 @@ mod hung_directories_fail;
 mod leadership_follows_majority;
 mod progress_under_minority_fault;
 mod settles;
+mod slow_disks_stay_in_service;
 mod transactions_meet_deadlines;
 
 /// The interval at which deadlines are checked, in nanoseconds.
@@ -21,6 +22,7 @@ pub(super) const ALL: &[Invariant] = &[
     transactions_meet_deadlines::INVARIANT,
     groups_meet_deadlines::INVARIANT,
     hung_directories_fail::INVARIANT,
+    slow_disks_stay_in_service::INVARIANT,
     leadership_follows_majority::INVARIANT,
 ];
 

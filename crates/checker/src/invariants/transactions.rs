@@ -17,6 +17,7 @@ mod no_hanging_transactions;
 mod only_committed_transactions_are_read;
 mod pipeline_is_exactly_once;
 mod producer_epochs_advance;
+mod producer_ids_are_bounded;
 mod producer_ids_are_unique;
 mod producer_sequence;
 mod producer_state_matches_log;
@@ -50,4 +51,5 @@ pub(super) const ALL: &[Invariant] = &[
     producer_epochs_advance::INVARIANT,
     lone_producer_never_fails::INVARIANT,
     producer_sequence::INVARIANT,
+    producer_ids_are_bounded::INVARIANT,
 ];

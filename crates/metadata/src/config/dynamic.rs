@@ -13,6 +13,7 @@ use protocol::security::RELOADABLE_KEYS;
 const OTHER_DYNAMIC_KEYS: &[&str] = &[
     "background.threads",
     "follower.replication.throttled.rate",
+    "gregor.producer.ids.max",
     "leader.replication.throttled.rate",
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",

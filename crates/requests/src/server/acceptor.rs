@@ -74,7 +74,9 @@ pub(super) async fn run(shared: Arc<Shared>, listener: ServerListener) {
             Ok((admission, ticket)) => {
                 let is_node = Arc::<AtomicBool>::default();
                 let serving = Box::pin(serve(stream, admission, ticket, is_node.clone()));
-                task::spawn(task_name, task::taking_turns(serving, is_node));
+                task::spawn_movable(task_name, serving, move |task| {
+                    Box::pin(task::taking_turns(task, is_node.clone()))
+                });
             }
             Err(reason) => {
                 tracing::debug!(%peer, listener = &*name, reason, "connection rejected");

@@ -73,6 +73,8 @@ pub(super) enum CloseReason {
     Idle,
     #[error("send timed out: the peer is not reading responses")]
     SendTimeout,
+    #[error("the peer has not read a response with records of a segment that is now deleted")]
+    DeletedSegment,
     #[error("a request exceeded its deadline")]
     RequestTimeout,
     #[error("queued.max.request.bytes is exhausted, and this connection has stalled or holds the most")]
@@ -135,6 +137,7 @@ impl CloseReason {
             Self::Requested(_) => "request",
             Self::Idle => "idle",
             Self::SendTimeout => "send_timeout",
+            Self::DeletedSegment => "deleted_segment",
             Self::RequestTimeout => "request_timeout",
             Self::Evicted => "memory_budget",
             Self::Stopping => "shutdown",
@@ -198,7 +201,7 @@ impl ServerConnection {
     }
 
     async fn step(&mut self, mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), CloseReason> {
-        self.start_requests();
+        self.start_requests().await;
         self.send_responses(stopped.as_mut()).await?;
         let (is_open, demand) = (self.accepts_requests(), self.demand());
         let has_request =

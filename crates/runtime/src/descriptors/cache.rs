@@ -109,9 +109,14 @@ impl CachedDescriptor {
         self.path.try_lock().ok()?.clone()
     }
 
-    /// Records whether the file has unsynced writes.
-    pub fn set_dirty(&self, is_dirty: bool) {
-        self.is_dirty.store(is_dirty, SeqCst);
+    /// Returns whether the file's removal is complete. Never waits.
+    pub fn is_removed(&self) -> bool {
+        self.path.try_lock().is_ok_and(|path| path.is_none())
+    }
+
+    /// Records whether the file has unsynced writes, and returns whether it had any.
+    pub fn set_dirty(&self, is_dirty: bool) -> bool {
+        self.is_dirty.swap(is_dirty, SeqCst)
     }
 
     /// Returns the [`tick`] at which the file was last closed with unsynced writes, or zero if it never was.
@@ -187,6 +192,12 @@ impl Drop for CachedDescriptor {
             _ => self.health.close(file),
         }
     }
+}
+
+/// Returns the number of files that this process has removed, and that still take disk space because they are open.
+pub fn removed_open_files() -> usize {
+    let open: Vec<_> = lock(&OPEN).values().filter_map(Weak::upgrade).collect();
+    open.iter().filter(|file| file.is_removed()).count()
 }
 
 /// Closes idle files and returns whether any descriptor was freed. Removed files are closed only as a last resort,

@@ -19,8 +19,10 @@ use std::{
     time::Duration,
 };
 
-/// The duration from which a read on one of the disk's threads is a stall.
-const READ_STALL_AFTER: Duration = Duration::from_secs(1);
+/// The duration from which a read on one of the disk's threads is overdue.
+const READ_OVERDUE_AFTER: Duration = Duration::from_secs(1);
+/// The file with which the monitor tests a disk. It exists only for a moment.
+const PROBE_FILE: &str = ".probe";
 /// The size of the buffer used to read a range into the page cache.
 const LOAD_BUFFER_BYTES: u64 = 256 << 10;
 
@@ -102,8 +104,17 @@ impl RealDisk {
         let started = crate::time::now();
         let synced = sync();
         self.sync_latency.record(started.elapsed());
-        self.health.record_sync();
         synced
+    }
+
+    /// Writes a byte through to the device, which records that the disk answers.
+    pub fn probe(&self) -> io::Result<()> {
+        self.call_at(PROBE_FILE, |path| {
+            let file = fs::File::create(path)?;
+            fs::remove_file(path)?;
+            file.write_all_at(&[0], 0)?;
+            file.sync_data().map(|()| self.health.record_sync())
+        })
     }
 
     /// Resolves a path against the disk's root.
@@ -128,19 +139,19 @@ impl RealDisk {
         kind: DiskWork,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
-        let (threads, stall_after) = match kind {
+        let (threads, patience) = match kind {
             DiskWork::Sync => (&self.sync_threads, Duration::MAX),
-            DiskWork::Lookup => (&self.lookup_threads, READ_STALL_AFTER),
-            DiskWork::Read => (&self.read_threads, READ_STALL_AFTER),
-            DiskWork::InternalRead => (&self.internal_read_threads, READ_STALL_AFTER),
-            DiskWork::Scan => (&self.scan_threads, READ_STALL_AFTER),
+            DiskWork::Lookup => (&self.lookup_threads, READ_OVERDUE_AFTER),
+            DiskWork::Read => (&self.read_threads, READ_OVERDUE_AFTER),
+            DiskWork::InternalRead => (&self.internal_read_threads, READ_OVERDUE_AFTER),
+            DiskWork::Scan => (&self.scan_threads, READ_OVERDUE_AFTER),
             DiskWork::Maintenance => (&self.maintenance_threads, Duration::MAX),
         };
         let run = async {
             let permit = threads.clone().acquire_owned().await.map_err(io::Error::other)?;
             crate::task::blocking(move || {
                 let _permit = permit;
-                health::stalling_after(stall_after, work)
+                health::overdue_after(patience, work)
             })
             .await
         };
@@ -224,6 +235,7 @@ impl RealDisk {
                 retry_while_busy(|| file.write_all_at(&contents, 0))?;
                 disk.timed_sync(|| file.sync_data())
             })?;
+            disk.health.record_sync();
             disk.call_at(&path, |path| descriptors::rename(&disk.resolve(&temporary), path))?;
             disk.sync_directory(parent(&path))
         };
@@ -312,8 +324,11 @@ impl RealFile {
 
     fn sync_open(&self, file: &fs::File) -> io::Result<()> {
         SyncHistory::sync(&self.syncs, descriptors::tick(), || {
-            self.descriptor.set_dirty(false);
+            let was_dirty = self.descriptor.set_dirty(false);
             self.disk.timed_sync(|| file.sync_data())?;
+            if was_dirty {
+                self.disk.health.record_sync();
+            }
             // The kernel may have discarded a writeback error while the file was closed.
             #[cfg(target_os = "linux")]
             if let (closed_at @ 1.., Some(root)) = (self.descriptor.closed_dirty_at(), self.disk.root_descriptor.get())

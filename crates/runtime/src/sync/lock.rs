@@ -1,7 +1,7 @@
 //! A mutex with a rank, which enforces lock ordering.
 
 use super::LockRank;
-use crate::{fatal::PanicGuard, task::may_block};
+use crate::{disk::LockHolds, fatal::PanicGuard, task::may_block};
 use std::{
     cell::RefCell,
     fmt,
@@ -11,7 +11,7 @@ use std::{
         Condvar, Mutex, MutexGuard, TryLockError,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 /// The number of attempts before a thread sleeps until a lock is released.
@@ -60,6 +60,7 @@ pub struct LockGuard<'a, T> {
     rank: LockRank,
     value: MutexGuard<'a, T>,
     before_release: Option<fn(&mut T)>,
+    holds: Option<&'a LockHolds>,
     /// Dropped after `value`.
     _wake: WakeWaiter<'a>,
     _fatal: PanicGuard,
@@ -105,14 +106,19 @@ impl<T> Lock<T> {
     fn wait_unless(&self, gives_up: &dyn Fn() -> bool) -> Option<MutexGuard<'_, T>> {
         let Waiters { count, gate, released } = &self.waiters;
         count.fetch_add(1, SeqCst);
+        let mut asks_at = Instant::now() + GIVE_UP_INTERVAL;
         let value = loop {
             let gate = crate::lock(gate);
             if let Some(value) = self.try_lock() {
                 break Some(value);
             }
-            let timed_out = released.wait_timeout(gate, GIVE_UP_INTERVAL).is_ok_and(|(_, wait)| wait.timed_out());
-            if timed_out && gives_up() {
-                break self.try_lock();
+            drop(released.wait_timeout(gate, asks_at.saturating_duration_since(Instant::now())));
+            // A release does not restart the interval, because another thread may take the lock each time.
+            if Instant::now() >= asks_at {
+                if gives_up() {
+                    break self.try_lock();
+                }
+                asks_at = Instant::now() + GIVE_UP_INTERVAL;
             }
         };
         count.fetch_sub(1, SeqCst);
@@ -129,6 +135,7 @@ impl<T> Lock<T> {
             rank: self.rank,
             value,
             before_release: None,
+            holds: None,
             _wake: WakeWaiter(&self.waiters),
             _fatal: PanicGuard::new(),
         }
@@ -163,10 +170,12 @@ fn check_order(rank: LockRank, wanted_at: &Location<'_>) {
     }
 }
 
-impl<T> LockGuard<'_, T> {
-    /// Makes the guard call `hook` with the value before it releases the lock, unless the thread is panicking.
-    pub(crate) fn with_release_hook(mut self, hook: fn(&mut T)) -> Self {
-        self.before_release = Some(hook);
+impl<'a, T> LockGuard<'a, T> {
+    /// Records the hold in `holds`, and makes the guard call `hook` with the value before it releases the lock, unless
+    /// the thread is panicking.
+    pub(crate) fn watched_by(mut self, hook: fn(&mut T), holds: &'a LockHolds) -> Self {
+        holds.begin();
+        (self.before_release, self.holds) = (Some(hook), Some(holds));
         self
     }
 }
@@ -175,6 +184,9 @@ impl<T> Drop for LockGuard<'_, T> {
     fn drop(&mut self) {
         if let Some(hook) = self.before_release.filter(|_| !std::thread::panicking()) {
             hook(&mut self.value);
+        }
+        if let Some(holds) = self.holds {
+            holds.end();
         }
         if CHECKS_ORDER {
             // The thread-local may already be destroyed at thread exit, when the lock order no longer matters.

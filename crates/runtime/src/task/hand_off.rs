@@ -9,9 +9,10 @@
 //!
 //! If tokio chose the pool differently, each call would hand off at once, which is slower but as safe.
 
+use super::isolation::Successor;
 use crate::{fatal::PanicGuard, lock, sync::SemaphorePermit};
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     collections::VecDeque,
     panic::{self, AssertUnwindSafe},
     sync::{
@@ -38,8 +39,16 @@ thread_local! {
     static IS_WORKER: Cell<bool> = const { Cell::new(false) };
     static STANDBY: Cell<Option<Standby>> = const { Cell::new(None) };
     static CALLS_BEFORE_RETRY: Cell<u64> = const { Cell::new(0) };
+    static KEPT: RefCell<KeptUnlessBlocked> = const { RefCell::new(KeptUnlessBlocked { turn: None, successor: None }) };
+}
+
+/// What a thread gives up, by dropping it, if a call lasts.
+#[derive(Default)]
+struct KeptUnlessBlocked {
     /// See [`with_turn`].
-    static TURN: Cell<Option<SemaphorePermit<'static>>> = const { Cell::new(None) };
+    turn: Option<SemaphorePermit<'static>>,
+    /// See [`with_successor`].
+    successor: Option<Successor>,
 }
 
 struct Standby {
@@ -54,8 +63,8 @@ struct WatchedCalls {
     edges: AtomicU64,
     /// Whether the standby has stopped watching, or should.
     is_over: AtomicBool,
-    /// The worker's turn on a processor, during a call.
-    turn: Mutex<Option<SemaphorePermit<'static>>>,
+    /// What the worker keeps, during a call.
+    kept: Mutex<KeptUnlessBlocked>,
 }
 
 impl Standby {
@@ -108,7 +117,11 @@ impl WatchedCalls {
             }
         }
         self.is_over.store(true, SeqCst);
-        drop(lock(&self.turn).take());
+        drop(self.take_kept());
+    }
+
+    fn take_kept(&self) -> KeptUnlessBlocked {
+        std::mem::take(&mut *lock(&self.kept))
     }
 }
 
@@ -130,20 +143,41 @@ pub(super) fn with_turn<T>(turn: SemaphorePermit<'static>, work: impl FnOnce() -
     struct EndTurn;
     impl Drop for EndTurn {
         fn drop(&mut self) {
-            TURN.set(None);
+            drop(KEPT.with_borrow_mut(|kept| kept.turn.take()));
         }
     }
-    TURN.set(Some(turn));
+    KEPT.with_borrow_mut(|kept| kept.turn = Some(turn));
     let _end = EndTurn;
     work()
+}
+
+/// Runs work, and returns `successor` unless the work has blocked or panicked, which drops it.
+pub(super) fn with_successor(successor: Successor, work: impl FnOnce()) -> Option<Successor> {
+    KEPT.with_borrow_mut(|kept| kept.successor = Some(successor));
+    let outcome = panic::catch_unwind(AssertUnwindSafe(work));
+    let successor = KEPT.with_borrow_mut(|kept| kept.successor.take());
+    outcome.ok().and(successor)
+}
+
+/// Like [`may_block`], for a call that is expected to last. It hands the thread's other tasks off at once.
+pub fn will_block<T>(call: impl FnOnce() -> T) -> T {
+    if !IS_WORKER.get() {
+        return call();
+    }
+    drop(KEPT.try_with(RefCell::take));
+    tokio::task::block_in_place(|| as_blocking_thread(call))
 }
 
 /// Makes a call that is usually quick. If it blocks or computes for long, it delays only the calling task.
 pub fn may_block<T>(call: impl FnOnce() -> T) -> T {
     let Some(runtime) = IS_WORKER.get().then(Handle::try_current).and_then(Result::ok) else { return call() };
     let standby = STANDBY.try_with(Cell::take).ok().flatten().filter(Standby::is_usable).or_else(Standby::start);
-    let Some(standby) = standby else { return tokio::task::block_in_place(|| as_blocking_thread(call)) };
-    *lock(&standby.watched.turn) = TURN.try_with(Cell::take).ok().flatten();
+    let Some(standby) = standby else { return will_block(call) };
+    *lock(&standby.watched.kept) = KEPT.try_with(RefCell::take).unwrap_or_default();
+    // An idle standby may have stopped watching just now.
+    if standby.watched.is_over.load(SeqCst) {
+        drop(standby.watched.take_kept());
+    }
     standby.watched.edges.fetch_add(1, SeqCst);
     let output = {
         let _standby_pool = standby.pool.as_ref().map(Runtime::enter);
@@ -154,7 +188,7 @@ pub fn may_block<T>(call: impl FnOnce() -> T) -> T {
     };
     standby.watched.edges.fetch_add(1, SeqCst);
     // These fail only while the thread exits.
-    let _ = TURN.try_with(|slot| slot.set(lock(&standby.watched.turn).take()));
+    let _ = KEPT.try_with(|slot| slot.replace(standby.watched.take_kept()));
     let _ = STANDBY.try_with(|slot| slot.set(Some(standby)));
     output
 }

@@ -159,7 +159,8 @@ pub(super) fn client_final(
     let nonce = attribute(server_first, 0, "r").filter(|nonce| nonce.starts_with(own_nonce))?;
     let salt = BASE64_STANDARD.decode(attribute(server_first, 1, "s")?).ok()?;
     let iterations = attribute(server_first, 2, "i")?.parse().ok().filter(|count| SCRAM_ITERATIONS.contains(count))?;
-    let salted = salted_password(mechanism, password, &salt, iterations);
+    // The peer chooses what this costs. A server derives no key: it stores the result.
+    let salted = runtime::task::will_block(|| salted_password(mechanism, password, &salt, iterations));
     let ScramCredential { stored_key, server_key, .. } = credential(mechanism, &salted, &salt, iterations);
     let client_final = format!("c=biws,r={nonce}");
     let message = format!("{client_first},{server_first},{client_final}").into_bytes();

@@ -72,13 +72,16 @@ keys! { KEYS
     internal honoured "gregor.http.listener", Text, Some("127.0.0.1:9644"), Any,
         "The host:port of the HTTP listener for metrics and health checks; empty disables it. Specific to gregor.";
     internal honoured "gregor.log.dir.io.timeout.ms", Long, Some("30000"), AtLeast(1),
-        "The time for which one operation on a log directory or the metadata log directory may hang before that \
-         directory fails. Specific to gregor: Kafka waits for ever.";
+        "The time for which a log directory or the metadata log directory may answer nothing before it fails. One \
+         operation may take ten times as long. Specific to gregor: Kafka waits for ever.";
     internal honoured "gregor.log.format", Text, Some("text"), OneOf(&["text", "json"]),
         "The format of the server log: plain text, or one JSON object per line. Specific to gregor.";
     internal honoured "gregor.metadata.version.max", Int, Some("32767"), AtLeast(30),
         "Limits the highest metadata.version that this node supports to less than its build's. A new cluster \
          starts at this level.";
+    internal honoured "gregor.producer.ids.max", Long, Some("1000000"), AtLeast(1),
+        "The number of producer ids in all replicas of a broker from which the partitions with the most reject new \
+         producers. Specific to gregor: Kafka has no limit.";
     internal honoured "gregor.transaction.version.initial", Int, Some("2"), Between(0, 2),
         "The transaction.version at which a new cluster starts. Specific to gregor.";
     internal honoured "gregor.unclean.recovery.enable", Boolean, Some("true"), Any,

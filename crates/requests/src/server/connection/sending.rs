@@ -1,18 +1,29 @@
 //! Writes a connection's completed responses. A long one goes out in parts, each of which counts as activity, so that a
 //! slow reader is told from one that has stopped.
+//!
+//! A response keeps its segment files open, and so on the disk. A peer has `file.delete.delay.ms` to read the records
+//! of a deleted segment; once the file is removed, the connection is closed. In Kafka the send fails too, because
+//! `LogSegment.deleteIfExists` closes the file.
 
 use super::{CloseReason, GRACE, RETAINED_BYTES_MAX, ServerConnection, TIMER_INTERVAL};
 use crate::{context::ResponseAction, server::budget::WaitingFor};
 use bytes::BytesMut;
-use runtime::{disk::FileSlice, net::BodySlice, time};
+use runtime::{
+    disk::{File, FileSlice},
+    net::BodySlice,
+    time,
+};
 use std::{
     collections::VecDeque,
     future::poll_fn,
     pin::{Pin, pin},
+    time::Duration,
 };
 
 /// The size of one part: as much as one `sendfile` call sends.
 const PART_BYTES: u64 = 1 << 20;
+/// The interval at which an unfinished response checks whether one of its files has been removed.
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl ServerConnection {
     /// Sends all completed responses at the head of the queue.
@@ -34,9 +45,8 @@ impl ServerConnection {
                     } else {
                         self.sending.extend_from_slice(&head);
                     }
-                    let mut body = VecDeque::from(body);
-                    while !body.is_empty() {
-                        self.send(&next_part(&mut body), memory_bytes, stopped.as_mut()).await?;
+                    if !body.is_empty() {
+                        self.send_body(body.into(), memory_bytes, stopped.as_mut()).await?;
                         now = Some(self.active);
                     }
                 }
@@ -51,6 +61,32 @@ impl ServerConnection {
             self.send(&[], 0, stopped).await?;
         }
         close.map_or(Ok(()), Err)
+    }
+
+    /// Writes the send buffer and the body of a response that holds `memory_bytes`, unless one of its files is removed.
+    async fn send_body(
+        &mut self,
+        mut body: VecDeque<BodySlice>,
+        memory_bytes: usize,
+        mut stopped: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<(), CloseReason> {
+        let mut check_at = time::now() + REMOVAL_CHECK_INTERVAL;
+        while !body.is_empty() {
+            let part = next_part(&mut body);
+            let mut sending = pin!(self.send(&part, memory_bytes, stopped.as_mut()));
+            loop {
+                runtime::select! {
+                    sent = sending.as_mut() => break sent?,
+                    // Most writes complete at once, and need no timer.
+                    () = async { time::sleep_until(check_at).await } => {}
+                }
+                if part.iter().chain(&body).filter_map(file).any(File::is_removed) {
+                    return Err(CloseReason::DeletedSegment);
+                }
+                check_at = time::now() + REMOVAL_CHECK_INTERVAL;
+            }
+        }
+        Ok(())
     }
 
     /// Writes the send buffer, followed by `part` of a response that holds `memory_bytes`.
@@ -104,6 +140,13 @@ impl ServerConnection {
                 () = overdue => return Err(CloseReason::SendTimeout),
             }
         }
+    }
+}
+
+fn file(slice: &BodySlice) -> Option<&File> {
+    match slice {
+        BodySlice::File(slice) => Some(&slice.file),
+        BodySlice::Bytes(_) => None,
     }
 }
 

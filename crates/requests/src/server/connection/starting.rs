@@ -59,13 +59,13 @@ impl Drop for RunningRequest {
 
 impl ServerConnection {
     /// Starts buffered requests for as long as new requests may start and the time slice lasts.
-    pub(super) fn start_requests(&mut self) {
+    pub(super) async fn start_requests(&mut self) {
         loop {
             self.is_muted = self.info.muted_until().is_some();
             if !self.accepts_requests() {
                 break;
             }
-            match self.start_next() {
+            match self.start_next().await {
                 Ok(true) if !task::is_time_slice_expired() => {}
                 Ok(_) => break,
                 Err(error) => self.close(invalid_request(&self.info, &error)),
@@ -77,7 +77,7 @@ impl ServerConnection {
     }
 
     /// Starts the next request. Returns false if none is complete, or the budget has no room for it.
-    fn start_next(&mut self) -> Result<bool, FrameError> {
+    async fn start_next(&mut self) -> Result<bool, FrameError> {
         let request = match self.held_back.take() {
             Some(request) => *request,
             None => match self.next_request()? {
@@ -90,7 +90,7 @@ impl ServerConnection {
             return Ok(false);
         }
         self.share.start_request();
-        self.start(request)?;
+        self.start(request).await?;
         Ok(true)
     }
 
@@ -123,7 +123,7 @@ impl ServerConnection {
         self.share.move_to(if is_node { &self.shared.node_budget } else { &self.shared.client_budget });
     }
 
-    fn start(&mut self, ReceivedRequest { head, cost }: ReceivedRequest) -> Result<(), FrameError> {
+    async fn start(&mut self, ReceivedRequest { head, cost }: ReceivedRequest) -> Result<(), FrameError> {
         let (options, started) = (&self.shared.options, time::now());
         let request =
             StartedRequest { api: head.api, started, deadline: started + options.handler.timeout(head.api_key) };
@@ -149,12 +149,18 @@ impl ServerConnection {
         let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), request.deadline, security);
         let (context, handler) = (RequestContext { quotas, ..context }, &self.shared.options.handler);
         // A follower's fetches are this large by nature. Raft's messages and heartbeats never are.
-        let outcome = if cost.working_bytes > EXPENSIVE_BYTES && self.info.plane != Plane::InterBroker {
+        let mut outcome = if cost.working_bytes > EXPENSIVE_BYTES && self.info.plane != Plane::InterBroker {
             let work = Box::pin(handle_expensive(handler.clone(), context, head));
             HandlerResult::Running(Box::pin(task::in_long_steps(work)))
         } else {
             handler.handle(context, head)?
         };
+        // A request that waits only for its isolated appends needs no task.
+        while let HandlerResult::Running(work) = &mut outcome
+            && task::run_isolated_work().await
+        {
+            outcome = work.as_mut().now_or_never().unwrap_or(outcome);
+        }
         let working_bytes = cost.working_bytes.min(self.share.budget().working_bytes_max());
         self.push_outcome(request, RequestCost { working_bytes, ..cost }, outcome);
         Ok(())

@@ -23,6 +23,8 @@ pub struct DiskFaults {
     pub slow_read: u64,
     /// A write blocks its thread, and therefore the whole node, for 20 ms to 1 s.
     pub slow_append: u64,
+    /// Each [`crate::disk::DiskLock::write`] keeps its lock busy for so many milliseconds. The node runs on.
+    pub throttled_write_ms: u64,
     /// Writes and creations fail with ENOSPC.
     pub no_space: bool,
     /// All operations fail with EIO, as if the disk had been unplugged.

@@ -2,10 +2,11 @@
 
 use super::contents::SyncToken;
 use super::faults::{DiskDraw, DiskFaults};
-use super::{EIO, ENOSPC, SimFile, lock};
+use super::{EIO, ENOSPC, Inode, SimFile, lock};
 use crate::simulation::{between, check_alive, count_fault, local_wall, stall};
 use std::cell::Cell;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 thread_local! {
@@ -102,6 +103,18 @@ impl SimFile {
         let count = buffer.len().min(written.len() - start);
         buffer[..count].copy_from_slice(&written[start..start + count]);
         Ok(count)
+    }
+
+    pub(crate) fn is_removed(&self) -> bool {
+        let root = lock(&self.disk.state).root.clone();
+        !self.is_in(&root)
+    }
+
+    fn is_in(&self, inode: &Inode) -> bool {
+        match inode {
+            Inode::File(contents) => Arc::ptr_eq(contents, &self.contents),
+            Inode::Directory(directory) => lock(directory).names.values().any(|entry| self.is_in(entry)),
+        }
     }
 
     pub(crate) fn modified(&self) -> io::Result<i64> {

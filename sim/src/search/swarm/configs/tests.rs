@@ -70,6 +70,7 @@ const BROKER_KEYS: Reasons = &[
         REJECTS,
         &[
             "delete.topic.enable",
+            "gregor.producer.ids.max",
             "group.consumer.max.",
             "group.consumer.migration.policy",
             "group.coordinator.rebalance.protocols",

@@ -101,6 +101,7 @@ impl<'a> ErrorResponse<'a> {
             Cause::OpenTransaction => {
                 ledger.transactions.written_at() >= from || ledger.transactions.all().any(|(_, it)| is_in_progress(it))
             }
+            Cause::ProducerLimit => self.may_exceed_producer_limit(),
             Cause::Quota => ledger.health.has_had_quotas,
             Cause::Injected => {
                 self.entry.group.or(self.entry.transactional_id).is_some() && ledger.injected_at >= Some(from)
@@ -306,6 +307,14 @@ impl<'a> ErrorResponse<'a> {
         };
         let mut owning = self.assignments(group, id).map_while(|current| current.filter(has_all));
         Some(sent < joined_in || !owning.any(|current| current.member_epoch.0 <= sent))
+    }
+
+    fn may_exceed_producer_limit(&self) -> bool {
+        let Self { ledger, exchange, entry, .. } = self;
+        let is_set = |name: &str| ledger.server_properties.contains(name);
+        let sent = entry.partition_in(&ledger.image).zip(batch(exchange, entry).map(|(_, producer)| producer));
+        is_set("gregor.producer.ids.max")
+            && sent.is_some_and(|sent| is_set("producer.id.expiration.ms") || !self.acknowledged.contains_key(&sent))
     }
 
     /// A pipelined batch overtakes a failed one, so only the successor of an acknowledged batch must be accepted.

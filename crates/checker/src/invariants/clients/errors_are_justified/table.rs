@@ -59,6 +59,8 @@ pub(super) enum Cause {
     TransactionChanging,
     /// Some transaction has not ended.
     OpenTransaction,
+    /// The scenario limits the producer ids, and the partition has acknowledged no batch of this producer.
+    ProducerLimit,
     /// A quota has been set.
     Quota,
     /// `buggify!` has failed a write of a coordinator or of a transaction.
@@ -196,7 +198,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         &[E::ElectionNotNeeded, E::PreferredLeaderNotAvailable, E::EligibleLeadersNotAvailable],
         &[AnswerOf(&[api::ELECT_LEADERS])],
     ),
-    (&[E::PolicyViolation], &[AnswerOf(&[api::DELETE_RECORDS])]),
+    (&[E::PolicyViolation], &[AnswerOf(&[api::DELETE_RECORDS]), ProducerLimit]),
     (&[E::InvalidConfig], &[AnswerOf(&[api::CREATE_TOPICS, api::INCREMENTAL_ALTER_CONFIGS])]),
     (&[E::InvalidUpdateVersion], &[AnswerOf(&[api::UPDATE_FEATURES])]),
     (&[E::BrokerIdNotRegistered, E::InvalidRequest], &[AnswerOf(&[api::UNREGISTER_BROKER])]),

@@ -1,0 +1,139 @@
+//! Pure. A disk that answers costs only time, as in Kafka, which never fails a log directory without an I/O error.
+//!
+//! - While appends are throttled, no request gets `KAFKA_STORAGE_ERROR`, and followers get their turn to stay in sync.
+//! - A log directory that hangs for less than `gregor.log.dir.io.timeout.ms` stays in its broker's registration.
+//!
+//! Each rule applies until the run has had a fault of another kind.
+
+use crate::event::ClusterEvent;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::ledger::SECOND;
+use broker_event::ReplicaEvent;
+use collections::SortedSet;
+use metadata::image::Image;
+use protocol::{error_code::ErrorCode, ids::BrokerId};
+
+/// Detects brokers that take a slow disk for a hung one.
+pub const INVARIANT: Invariant = Invariant {
+    name: "slow_disks_stay_in_service",
+    description: "170: a slow disk fails no request and no log directory, and keeps no follower from its turn",
+    ..Invariant::stateful::<SlowDisksStayInService>(&[
+        EventKind::Simulator,
+        EventKind::Replica,
+        EventKind::Controller,
+        EventKind::Exchange,
+    ])
+};
+
+/// The time in which a follower on a quick network gets enough turns to catch up, in nanoseconds.
+const CATCH_UP_TIME: u64 = 5 * SECOND;
+/// How many delays of the network and the disks it may need in addition.
+const CATCH_UP_DELAYS: u64 = 20;
+
+#[derive(Default)]
+struct SlowDisksStayInService {
+    /// The ids of the active faults.
+    active: SortedSet<u32>,
+    /// The nodes that have had a fault.
+    impaired: SortedSet<i32>,
+    /// When the first fault began, and when the last one ended, in nanoseconds.
+    began_at: Option<u64>,
+    ended_at: u64,
+}
+
+fn shortest(ledger: &Ledger, property: &str) -> u64 {
+    ledger.property_range(property).0.saturating_mul(1_000_000)
+}
+
+fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let is_calm_since = |at: u64| ledger.health.metadata_changed_at + SECOND < at;
+    match observed.event {
+        AnyEvent::Exchange(exchange) if is_calm_since(exchange.sent_at) => {
+            let failed = exchange.answers().into_iter().find(|entry| entry.error() == ErrorCode::KafkaStorageError);
+            failed.map_or(Ok(()), |entry| Err(format!("{exchange} got a storage error for {entry} from a slow disk")))
+        }
+        AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. }) if !ledger.has_heavy_load => {
+            let lag_max = shortest(ledger, "replica.lag.time.max.ms");
+            let had_time = lag_max >= CATCH_UP_TIME + CATCH_UP_DELAYS * ledger.health.delay_max()
+                && is_calm_since(ledger.now.saturating_sub(lag_max));
+            let removed = isr.difference(proposed).next().filter(|_| had_time);
+            removed.map_or(Ok(()), |id| Err(format!("{partition}: slow appends push follower {id} out of the ISR")))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl SlowDisksStayInService {
+    fn check_hung(&self, ledger: &Ledger) -> Result<(), String> {
+        let Some(((_, _, before), began_at)) = ledger.new_record.as_ref().zip(self.began_at) else { return Ok(()) };
+        let hung_for = if self.active.is_empty() { self.ended_at } else { ledger.now } - began_at;
+        // The broker's clock may be fast.
+        if hung_for + hung_for / 4 >= shortest(ledger, "gregor.log.dir.io.timeout.ms") {
+            return Ok(());
+        }
+        let count = |image: &Image, id: i32| image.broker(BrokerId(id)).map(|broker| broker.directories.len());
+        let has_lost = |id: &&i32| count(&ledger.image, **id).is_some_and(|now| Some(now) < count(before, **id));
+        self.impaired.iter().find(has_lost).map_or(Ok(()), |id| {
+            Err(format!("broker {id} fails a log directory that has hung for only {} ms", hung_for / 1_000_000))
+        })
+    }
+}
+
+impl Check for SlowDisksStayInService {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { id, impairs, .. }) => {
+                self.active.insert(*id);
+                self.impaired.extend(impairs.hosts());
+                self.began_at.get_or_insert(observed.at);
+            }
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) if self.active.remove(id) => {
+                self.ended_at = observed.at;
+            }
+            _ => {}
+        }
+        match ledger.faults.keys().next().filter(|_| ledger.faults.len() == 1) {
+            Some(&"disk-throttled") if !self.active.is_empty() => check_throttled(ledger, observed),
+            Some(&"directory-hang") => self.check_hung(ledger),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::event::Impairment;
+    use crate::invariants::fixture::{Fixture, list_offsets, orders, register, set};
+    use metadata::record::Record;
+    use protocol::ids::{DirectoryId, LeaderEpoch};
+
+    fn under(kind: &'static str) -> Fixture {
+        let began = ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![1]) };
+        Fixture::new(INVARIANT).cluster().wait(100).inject(began)
+    }
+
+    #[test]
+    fn check_fails_when_throttled_disk_fails_request_or_shrinks_isr() {
+        for (kind, is_allowed) in [("disk-throttled", false), ("disk-hang", true)] {
+            let failed = under(kind).exchange(1, list_offsets(ErrorCode::KafkaStorageError, -1));
+            let (partition, leader_epoch, isr, proposed) = (orders(), LeaderEpoch(0), set(&[1, 2, 3]), set(&[1, 2]));
+            let shrunk = under(kind).replica(1, ReplicaEvent::IsrProposed { partition, leader_epoch, isr, proposed });
+            assert_eq!([failed.verdict.is_ok(), shrunk.verdict.is_ok()], [is_allowed; 2], "{kind}");
+        }
+    }
+
+    #[test]
+    fn check_fails_when_directory_fails_before_its_timeout() {
+        let with = |count: u128| {
+            let mut registration = register(1);
+            if let Record::RegisterBroker { directories, .. } = &mut registration {
+                directories.extend((1..=count).map(|id| DirectoryId(uuid::Uuid::from_u128(id << 64))));
+            }
+            registration
+        };
+        let fails_after = |seconds| under("directory-hang").record(with(2)).wait(seconds).record(with(1)).verdict;
+        assert!(fails_after(5).is_err());
+        assert_eq!(fails_after(30), Ok(()));
+    }
+}

@@ -1,0 +1,70 @@
+//! Pure. A leader admits no new producer to a partition that alone has `gregor.producer.ids.max` of them (KIP-936 has
+//! the motivation). `errors_are_justified` checks that the limit rejects no known producer, and `producer_sequence`
+//! that it makes the leader forget none.
+//!
+//! The count is that of the log, so the rule applies while no producer can have expired.
+
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use collections::SortedSet;
+use metadata::config::effective::{ConfigLayers, broker_long};
+use storage::event::{AppendOrigin, BatchKind, LogEvent};
+
+/// Detects producer state that grows without a limit.
+pub const INVARIANT: Invariant = Invariant {
+    name: "producer_ids_are_bounded",
+    description: "171: a leader admits no new producer to a partition that has reached gregor.producer.ids.max",
+    ..Invariant::stateless(&[EventKind::Log], check)
+};
+
+const LIMIT: &str = "gregor.producer.ids.max";
+
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::Log(LogEvent::Appended {
+        partition,
+        base_offset,
+        producer_id,
+        kind: BatchKind::Plain | BatchKind::Transactional,
+        origin: AppendOrigin::Leader,
+        ..
+    }) = observed.event
+    else {
+        return Ok(());
+    };
+    let is_set = |name: &str| ledger.server_properties.contains(name);
+    let may_expire = || is_set("producer.id.expiration.ms") || ledger.faults.contains_key("clock-jump");
+    if producer_id.0 < 0 || !is_set(LIMIT) || may_expire() || ledger.has_coordinator(*partition) {
+        return Ok(());
+    }
+    let batches = ledger.replica(observed.broker, *partition).map_or(&[][..], |replica| replica.log.all());
+    let earlier = batches.iter().filter(|batch| batch.base_offset < *base_offset && batch.producer_id.0 >= 0);
+    let known: SortedSet<_> = earlier.map(|batch| batch.producer_id).collect();
+    let properties = ledger.node_properties.get(&observed.broker);
+    let limit_in =
+        |image| Some(broker_long(&ConfigLayers::for_broker(image, properties?, Some(observed.broker)), LIMIT));
+    // The leader may not have the latest value yet.
+    let limit = limit_in(&ledger.image).max(limit_in(ledger.image_of(observed.broker)));
+    if known.contains(producer_id) || limit.is_none_or(|limit| (known.len() as i64) < limit) {
+        return Ok(());
+    }
+    Err(format!("{partition}: leader {} admits producer {producer_id} after {} others", observed.broker, known.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::{Fixture, producer};
+    use metadata::config::Properties;
+    use protocol::ids::BrokerId;
+
+    #[test]
+    fn check_fails_when_new_producer_exceeds_the_limit() {
+        let verdict = |ids: [i64; 3]| {
+            let mut fixture = Fixture::new(INVARIANT).cluster();
+            fixture.ledger.server_properties.insert(LIMIT.to_owned());
+            fixture.ledger.node_properties.insert(BrokerId(1), Properties::new().with(LIMIT, "2").unwrap());
+            ids.into_iter().fold(fixture, |fixture, id| fixture.data(producer(id, 0))).verdict
+        };
+        assert_eq!(verdict([1, 2, 1]), Ok(()));
+        assert!(verdict([1, 2, 3]).is_err());
+    }
+}

@@ -1,0 +1,18 @@
+//! Throttled writes: Linux pauses a writer whose dirty pages the device cannot keep up with (`balance_dirty_pages`).
+
+use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use crate::world::SimCluster;
+use runtime::simulation::disk::DiskFaults;
+
+/// The `disk-throttled` fault. It affects only the appends of Produce requests.
+pub const KIND: FaultKind = FaultKind { name: "disk-throttled", begin, strength: None, max_duration_ms: 15_000 };
+
+/// The longest pause of Linux, in milliseconds.
+const PAUSE_MS: u64 = 200;
+
+fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
+    let faults = DiskFaults { throttled_write_ms: PAUSE_MS, ..DiskFaults::default() };
+    cluster.degrade_disks(node, faults);
+    let fault = Fault::on_node(node, format!("appends of {node} take {PAUSE_MS} ms"));
+    Ok(fault.healed_by(move |cluster| cluster.repair_disks(node, faults)))
+}
