@@ -44,6 +44,7 @@
 //!
 //! - A base offset that moves within a gap whose `.gapindex` entries were never written: in a segment from Kafka, or in
 //!   the active segment of a follower that crashed while it replicated compacted records.
+//! - In a compacted log, a misdirected write that puts later batches exactly in the place of earlier ones.
 //! - A batch's leader epoch that changes but stays in order, above the recovery point. The epoch then starts one
 //!   batch earlier or later on this replica. A last batch whose epoch has risen is an exception, unless the replica
 //!   leads or restarts before it has followed a leader.

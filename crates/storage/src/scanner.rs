@@ -40,6 +40,8 @@ pub(crate) struct SegmentFacts {
     pub gap_entries: GapEntries,
     /// The positions in the offset index.
     pub indexed: Vec<u64>,
+    /// The bytes that log recovery has rejected, by evidence that it has not kept.
+    pub rejected: Vec<Range<u64>>,
     /// The leader epochs, which are complete below `synced_below`.
     pub epochs: LeaderEpochs,
     /// Whether they are those of the running log. A checkpoint may be from another time than the segment.
@@ -139,6 +141,9 @@ impl SegmentScanner {
 
     /// Returns the batch at `position`, or why it is invalid.
     fn verify(&mut self, position: u64, expected: &BatchConstraints) -> io::Result<Result<BatchHeader, String>> {
+        if self.facts.rejected.iter().any(|rejected| rejected.contains(&position)) {
+            return Ok(Err("log recovery has rejected the batch".to_owned()));
+        }
         let checked = self.reader.batch(position)?.and_then(|(header, batch)| {
             validate_header(&header, expected)?;
             check_crc(&header, batch).map_err(|error| error.to_string())?;
@@ -175,29 +180,35 @@ impl SegmentScanner {
     /// Returns the position and the base offset of the first intact batch after the invalid one at `position`.
     fn next_intact(&mut self, mut position: u64) -> io::Result<Option<(u64, Offset)>> {
         let expected = BatchConstraints { allow_gaps: true, ..self.facts.expected };
-        // Where the skipped batches end, by their offset ranges and by their record counts.
-        let mut ends = [expected.offset; 2];
+        // Where the skipped batches end, by their offset ranges and by their record counts, if all are known.
+        let mut ends = Some([expected.offset; 2]);
+        // Whether the CRCs confirm that each of them has at most one flipped bit.
+        let mut are_confirmed = true;
         loop {
-            let (skipped, flipped) = self.damaged_header(position)?.unzip();
+            let skipped = self.damaged_header(position)?;
             let indexed = self.facts.indexed.iter().copied().find(|indexed| *indexed > position);
-            let by_length = skipped.map(|header| position + header.size() as u64);
+            let by_length = skipped.map(|(header, _)| position + header.size() as u64);
             let Some(next) = by_length.into_iter().chain(indexed).min().filter(|next| *next < self.size) else {
                 return Ok(None);
             };
             position = next;
-            if let Some(header) = skipped {
-                ends =
-                    [ends[0].plus(i64::from(header.last_offset_delta) + 1), ends[1].plus(header.record_count.into())];
-            }
+            let skipped = skipped.filter(|_| by_length == Some(next));
+            are_confirmed &= skipped.is_some_and(|(_, flipped)| flipped.is_some());
+            ends = ends.zip(skipped).map(|([by_range, by_count], (header, _))| {
+                [by_range.plus(i64::from(header.last_offset_delta) + 1), by_count.plus(header.record_count.into())]
+            });
             let Ok(header) = self.verify(position, &expected)? else { continue };
-            // The damage may reach into the base offset of this batch, unless it is one bit of the previous one.
             let after = position + header.size() as u64;
             let following = self.reader.header(after)?.ok().map(|following| following.base_offset);
-            if ends.contains(&header.base_offset)
-                || self.facts.expected.allow_gaps && flipped.flatten().is_some() && by_length == Some(position)
-                || following.or(expected.next.filter(|_| after == self.size)) == Some(header.next_offset())
-                || self.facts.gap_entries.confirms(&header, position)
-            {
+            let may_start_elsewhere = match are_confirmed {
+                true => self.facts.expected.allow_gaps,
+                // The damage may reach into the base offset of this batch.
+                false => {
+                    following.or(expected.next.filter(|_| after == self.size)) == Some(header.next_offset())
+                        || self.facts.gap_entries.confirms(&header, position)
+                }
+            };
+            if may_start_elsewhere || ends.is_some_and(|ends| ends.contains(&header.base_offset)) {
                 return Ok(Some((position, header.base_offset)));
             }
         }
@@ -229,7 +240,7 @@ impl SegmentScanner {
             bytes[byte] ^= 1 << bit;
             let Some(header) = parse(&bytes) else { continue };
             let end = position + header.size() as u64;
-            let is_boundary = end == self.size || self.reader.has_header_at(end)?;
+            let is_boundary = byte == MAGIC_AT || end == self.size || self.reader.has_header_at(end)?;
             let is_shorter = BatchHeader::parse(&stored).is_ok_and(|stored| header.size() < stored.size());
             if is_boundary
                 && self.reader.check_crc(position, &header)?.is_ok()

@@ -388,25 +388,6 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// Discards the batch that contains `offset` and all later ones. Returns the length to which the caller must
-    /// truncate the file, or `None` if there is no such batch. The indexes must be in memory.
-    pub fn truncate(&mut self, offset: Offset) -> Result<Option<u64>, LogError> {
-        let Some(span) = self.find(offset)? else { return Ok(None) };
-        let may_follow_gap = span.base_offset > offset || self.gap_index.bytes_in_memory() > 0;
-        let end = if may_follow_gap { self.end_before(span.position)? } else { span.base_offset };
-        self.discard_from(BatchBoundary { position: span.position, offset: end })?;
-        Ok(Some(span.position))
-    }
-
-    /// Returns the end offset of the last batch before `position`.
-    fn end_before(&self, position: u64) -> Result<Offset, LogError> {
-        let (mut headers, mut end) = (self.headers(0, position), self.base_offset);
-        while let Some((header, _)) = headers.next()? {
-            end = header.next_offset();
-        }
-        Ok(end)
-    }
-
     /// Discards the in-memory state from a boundary on; the caller truncates the file. The indexes must be in memory.
     pub fn discard_from(&mut self, to: BatchBoundary) -> Result<(), LogError> {
         (self.size, self.end_offset) = (to.position, to.offset);

@@ -69,8 +69,9 @@ pub struct SegmentScrub {
     gap_index: GapIndex,
     /// The positions in the offset index, unless they are in its file.
     indexed: Option<Vec<u64>>,
-    /// The positions after the damage that is already known.
-    resumed: Vec<u64>,
+    /// The bytes that are already known to be damaged.
+    damaged: Vec<Range<u64>>,
+    is_read_only: bool,
     epochs: LeaderEpochs,
 }
 
@@ -88,11 +89,11 @@ impl SegmentScrub {
     /// On an I/O error.
     pub fn run(self) -> Result<ScrubResult, LogError> {
         let failed = |error: io::Error| LogError::io("read", format!("{}.log", self.stem), error);
-        let size = self.file.len().map_err(failed)?.min(self.size);
+        let size = readable_size(&self.file, self.size).map_err(failed)?;
         let Range { start, end } = self.offsets;
         let mut indexed =
             self.indexed.unwrap_or_else(|| OffsetIndex::read_positions(&self.disk, &format!("{}.index", self.stem)));
-        indexed.extend(self.resumed);
+        indexed.extend(self.damaged.iter().map(|damaged| damaged.end));
         indexed.sort_unstable();
         let facts = SegmentFacts {
             expected: BatchConstraints::at_start(start, Some(end), self.has_gaps),
@@ -100,6 +101,7 @@ impl SegmentScrub {
             indexed,
             epochs: self.epochs,
             are_epochs_current: true,
+            rejected: if self.is_read_only { self.damaged } else { Vec::new() },
             synced_below: end,
             following: None,
         };
@@ -120,6 +122,19 @@ impl SegmentScrub {
         }
         Ok(ScrubResult { offsets: start..end, damage })
     }
+}
+
+/// Returns how many of its first `size` bytes a file still has. [`File::len`] knows only what this process has written.
+fn readable_size(file: &File, size: u64) -> io::Result<u64> {
+    let (mut least, mut most, mut tried) = (0, size, size);
+    while least < most {
+        match file.read_at(&mut [0], tried - 1)? {
+            0 => most = tried - 1,
+            _ => least = tried,
+        }
+        tried = (least + most).div_ceil(2);
+    }
+    Ok(least)
 }
 
 impl Log {
@@ -169,7 +184,8 @@ impl Log {
             ends_with_batch: !self.gaps || segment.check_intact(segment.end_offset.plus(-1)).is_err(),
             gap_index: segment.gap_index.clone(),
             indexed: segment.offset_index.positions(),
-            resumed: segment.damage.iter().map(|damage| damage.positions.end).collect(),
+            damaged: segment.damage.iter().map(|damage| damage.positions.clone()).collect(),
+            is_read_only: self.is_read_only,
             epochs: self.epochs.clone(),
         })
     }

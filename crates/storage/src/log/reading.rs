@@ -147,8 +147,11 @@ impl LogSlice {
                 return Err(corrupt(at, format!("offset {} where {offset} was expected", header.base_offset)));
             }
             advance(at, offset);
-            if header.base_offset > offset && !expected.has_gaps {
-                return Err(corrupt(at, format!("offset {} follows {offset}", header.base_offset)));
+            if header.base_offset > offset && !expected.has_gaps || header.next_offset() > expected.end.offset {
+                return Err(corrupt(
+                    at,
+                    format!("unexpected offsets {} to {}", header.base_offset, header.last_offset()),
+                ));
             }
             gap_entries.check(&header, at).map_err(|reason| corrupt(at, reason))?;
             let (_, bytes) = read_valid(reader.batch(at), &expected.stem, at)?;

@@ -91,13 +91,13 @@ impl Log {
         }
         let (verified, was_closed) = (self.verified_cut(offset), !removed.is_empty());
         let end = *verified.as_ref().unwrap_or(&BatchBoundary { position: self.active().size, offset });
-        match verified.and_then(|_| self.truncate_active(offset, was_closed)) {
+        match verified.and_then(|end| self.truncate_active(end, was_closed)) {
             Err(error) if error.is_corruption() => {
                 tracing::error!(directory = self.directory, %error, "log truncation found damage");
                 self.active_mut().hide_from(end);
                 self.make_read_only().map(|()| (None, true))
             }
-            truncation => Ok((truncation?, was_closed)),
+            truncation => Ok((Some(truncation?), was_closed)),
         }
     }
 
@@ -105,17 +105,23 @@ impl Log {
     /// batch pass for the first of them.
     fn verified_cut(&self, offset: Offset) -> Result<BatchBoundary, LogError> {
         let active = self.active();
-        self.read_first(offset..active.end_offset)?.map_or(Ok(()), |first| first.check())?;
-        let BatchLookup { span, previous } = active.look_up(offset)?;
-        let end = span.map(|span| span.base_offset).filter(|base| *base <= offset);
-        Ok(BatchBoundary {
-            position: span.map_or(active.size, |span| span.position),
-            offset: end.or(previous.map(|span| span.next_offset)).unwrap_or(active.base_offset),
-        })
+        let look_up = |offset: Offset| -> Result<BatchLookup, LogError> {
+            self.read_first(offset..active.end_offset)?.map_or(Ok(()), |first| first.check())?;
+            active.look_up(offset)
+        };
+        let first = look_up(offset)?.span;
+        let (position, offset) =
+            first.map_or((active.size, offset), |span| (span.position, span.base_offset.min(offset)));
+        if !self.gaps || offset == active.base_offset {
+            return Ok(BatchBoundary { position, offset });
+        }
+        let BatchLookup { span, previous } = look_up(offset.plus(-1))?;
+        let last = span.filter(|span| span.position < position).or(previous);
+        Ok(BatchBoundary { position, offset: last.map_or(active.base_offset, |last| last.next_offset) })
     }
 
     /// Truncates the last segment in memory, and returns its file with the new length.
-    fn truncate_active(&mut self, offset: Offset, was_closed: bool) -> Result<Option<(File, u64)>, LogError> {
+    fn truncate_active(&mut self, end: BatchBoundary, was_closed: bool) -> Result<(File, u64), LogError> {
         self.check_not_read_only()?;
         if let Some(damage) = self.active().damage.first() {
             return Err(corrupt(self.active().stem(), damage.positions.start, "the segment is damaged"));
@@ -126,9 +132,9 @@ impl Log {
             active.size = active.file.len().map_err(|error| LogError::io("measure", active.path("log"), error))?;
             active.rebuild_indexes(interval_bytes)?;
         }
-        let truncation = active.truncate(offset)?.map(|length| (active.file.clone(), length));
+        active.discard_from(end)?;
         active.load_transaction_index()?;
-        Ok(truncation)
+        Ok((active.file.clone(), end.position))
     }
 
     /// Returns the base offset and the file of the segment that contains `offset`, and the base offset of the next

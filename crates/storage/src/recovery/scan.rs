@@ -125,6 +125,7 @@ impl LogLoader {
             },
             epochs: stored.cloned().unwrap_or_default(),
             are_epochs_current: false,
+            rejected: Vec::new(),
             synced_below: self.synced_below,
             following: next.map(|next| self.first_header(next)).transpose()?.flatten(),
         };
