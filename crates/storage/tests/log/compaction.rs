@@ -688,29 +688,21 @@ fn compaction_removes_no_committed_record_when_later_batch_has_flipped_bit() {
 }
 
 #[test]
-fn lost_marker_neither_decides_a_deletion_nor_blocks_compaction() {
+fn transaction_whose_marker_was_given_up_decides_no_deletion() {
     for next_commits in [None, Some(false), Some(true)] {
-        simulated(1, move |disk, device| async move {
+        simulated(1, move |disk, _| async move {
             let mut log = create(&disk, compacted()).await;
             put(&mut log, &[(1, true), (2, true)], 1);
             let transaction = keyed(Compression::None, (10, 0, 0), true, &[(1, true), (2, false), (3, true)], 2);
             append_as_follower(&mut log, transaction);
             log.roll(NOW).expect("disk is healthy");
-            append_as_follower(&mut log, marker((10, 0), next_commits != Some(true), 3));
+            append_as_follower(&mut log, gregor_storage::log::hole_batch(Offset(5), LeaderEpoch(0)).to_vec());
             log.roll(NOW).expect("disk is healthy");
             put(&mut log, &[(3, true)], 4);
             if let Some(commits) = next_commits {
                 append_as_follower(&mut log, keyed(Compression::None, (10, 0, 3), true, &[(4, true)], 5));
                 append_as_follower(&mut log, marker((10, 0), commits, 6));
             }
-            log.close().expect("disk is healthy").await.expect("disk is healthy");
-            drop(log);
-            let path = format!("{DIRECTORY}/{:020}.log", 5);
-            assert!(device.corrupt(&path, FileCorruption::Remove));
-            let mut log = open(&disk, compacted(), RecoveryMode::Clean).await.expect("log should open");
-            assert!(log.cleanable(log.log_end_offset(), NOW).is_none(), "the marker may still be re-replicated");
-            let accepted = log.accept_missing(Offset(i64::MAX)).expect("disk is healthy");
-            accepted.expect("records are missing").await.expect("disk is healthy");
             for round in 1..=3 {
                 put(&mut log, &[(9, true)], 7);
                 log.roll(NOW).expect("disk is healthy");
@@ -719,7 +711,8 @@ fn lost_marker_neither_decides_a_deletion_nor_blocks_compaction() {
             let stored = contents(&log);
             let offsets = stored.iter().flat_map(|batch| &batch.records).map(|record| record.offset.0);
             let expected: &[i64] = match next_commits {
-                None => &[0, 1, 2, 3, 6, 9],
+                // The transaction hangs until an operator aborts it.
+                None => &[0, 1, 2, 3, 4, 6, 7, 8, 9],
                 Some(false) => &[0, 1, 2, 3, 6, 8, 11],
                 Some(true) => &[0, 1, 2, 3, 6, 7, 8, 11],
             };
@@ -795,7 +788,11 @@ fn recovery_does_not_mistake_lost_unflushed_batch_for_compaction_gap() {
             first.truncate(first.len().expect("segment should exist") / 2).expect("disk is healthy");
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(recovery_point) };
             let log = open(&disk, compacted(), recovery).await.expect("log should open");
-            assert_eq!(log.complete_end_offset(), Offset(end), "recovery point {recovery_point}");
+            assert_eq!(
+                (log.log_end_offset(), log.is_damaged()),
+                (Offset(end), end > 1),
+                "recovery point {recovery_point}"
+            );
         });
     }
 }
@@ -945,7 +942,7 @@ fn recovery_does_not_mistake_corrupt_base_offset_for_compaction_gap() {
         assert!(device.corrupt(&format!("{DIRECTORY}/{:020}.log", 0), corruption));
         let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
         let log = open(&disk, compacted(), recovery).await.expect("log should open");
-        assert_eq!(log.complete_end_offset(), Offset(1));
+        assert_eq!(damaged(&log), [1]);
     });
 }
 
@@ -954,7 +951,7 @@ fn full_truncation_deletes_leader_epoch_checkpoint_immediately() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, compacted()).await;
         put(&mut log, &[(1, true)], 1);
-        log.assign_epoch(LeaderEpoch(3), log.log_end_offset()).await.expect("disk is healthy");
+        log.flush().await.expect("disk is healthy");
         assert!(disk.exists(&format!("{DIRECTORY}/leader-epoch-checkpoint")));
         let _undurable = log.truncate_fully_and_start_at(Offset(9)).expect("disk is healthy");
         assert!(!disk.exists(&format!("{DIRECTORY}/leader-epoch-checkpoint")));

@@ -2,7 +2,7 @@
 //! that contains all synced records.
 
 use crate::support::*;
-use gregor_storage::{AppendError, Log, LogConfig, LogError, RecoveryMode};
+use gregor_storage::{AppendError, Log, LogConfig, LogError, RecoveryMode, directory};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
 use runtime::{
     disk::Disk,
@@ -173,8 +173,9 @@ async fn take_step(
         }
         22..=24 => {
             *epoch += 1;
-            let task = log.assign_epoch(LeaderEpoch(*epoch), log.log_end_offset());
-            power.completes(task).await;
+            log.assign_epoch(LeaderEpoch(*epoch))?;
+            // This checkpoints the epoch without the records.
+            power.completes(log.sync_before_deletion()).await;
         }
         _ => {
             let at = log.log_end_offset().plus(100);
@@ -189,6 +190,7 @@ async fn take_step(
 }
 
 fn check(log: &Log, history: &History) -> LogModel {
+    assert!(!log.is_damaged(), "a crash causes no damage: {:?}", log.damage());
     let found = LogModel::from_log(log);
     // A crash during a full truncation may leave an empty log that does not have its new start offset yet.
     let emptied = history.durable.is_none() && found.batches.is_empty();
@@ -216,21 +218,21 @@ async fn run_with_power_loss(disk: Disk, device: simulation::disk::SimDisk, seed
     if seed.is_multiple_of(3) {
         let until = now_ns() + simulation::draw("within", seed, 1) % 4_000_000;
         runtime::select! {
-            log = open_as_follower(&disk, tiny_config(), recovery) => drop(log.expect("log should open")),
+            log = open(&disk, tiny_config(), recovery) => drop(log.expect("log should open")),
             () = sleep_until_ns(until) => {}
         }
         device.power_loss();
     }
-    let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
+    let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
     let found = check(&log, &history);
     drop(log);
 
     // Recovery is idempotent, also across another power loss.
-    let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
+    let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
     assert_eq!(check(&log, &history), found);
     drop(log);
     device.power_loss();
-    let mut log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
+    let mut log = open(&disk, tiny_config(), recovery).await.expect("log should open");
     assert_eq!(check(&log, &history), found);
 
     // The log accepts appends again and survives a clean shutdown.
@@ -264,7 +266,7 @@ fn log_loses_no_records_after_process_crash() {
             let power = PowerFailure { fail_at: 10, tasks: 0, lost_power: false, within: 1_000_000 };
             let (history, _) = run_script(&disk, &device, seed, power).await;
             let recovery = RecoveryMode::Unclean { recovery_point: history.stored_recovery_point };
-            let log = open_as_follower(&disk, tiny_config(), recovery).await.expect("log should open");
+            let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
             // The only allowed difference: an interrupted truncation may leave the records that it was about to remove.
             let found = check(&log, &history);
             let failed = seed % 4 == 1;
@@ -318,8 +320,10 @@ fn log_stays_contiguous_when_power_loss_undoes_segment_deletion() {
             log.flush().await.expect("disk is healthy");
             let recovery_point = log.recovery_point();
             let high_watermark = log.log_end_offset();
-            delete_old_segments(&mut log, WallMillis(1030), high_watermark);
+            assert!(log.apply_retention(WallMillis(1030), high_watermark).expect("disk is healthy"));
+            log.sync_before_deletion().await.expect("disk is healthy");
             let start = log.log_start_offset();
+            log.delete_segments_below(start).expect("disk is healthy");
             assert!(start > Offset(50));
             device.power_loss();
             let log = Log::open(&disk, DIRECTORY, config, RecoveryMode::Unclean { recovery_point }, NOW)
@@ -369,6 +373,76 @@ fn truncated_segments_stay_deleted_after_process_crash_and_power_loss() {
             assert!(end < Offset(6));
             device.power_loss();
             assert_eq!(open(&disk, tiny_config(), unclean).await.expect("log should open").log_end_offset(), end);
+        });
+    }
+}
+
+/// Returns a flushed log of six batches, and the directory of its closed copy, which has only the first.
+async fn log_with_copy(disk: &Disk) -> (Log, String) {
+    let mut log = create(disk, tiny_config()).await;
+    for at in 0..6 {
+        leader_append(&mut log, plain_batch(2, at), 0).expect("disk is healthy");
+    }
+    log.flush().await.expect("disk is healthy");
+    let name = directory::future_name(DIRECTORY, uuid::Uuid::nil());
+    let mut copy =
+        Log::create(disk, &name, topic_id(), log.partition(), tiny_config(), NOW).await.expect("disk is healthy");
+    leader_append(&mut copy, plain_batch(2, 0), 0).expect("disk is healthy");
+    close(copy).await;
+    (log, name)
+}
+
+#[test]
+fn power_loss_at_each_rename_of_replacement_leaves_one_of_both_logs() {
+    let run = |seed| {
+        simulated(seed, |disk, device| async move {
+            let (mut log, copy) = log_with_copy(&disk).await;
+            let retired = directory::deleted_name(DIRECTORY, uuid::Uuid::nil());
+            log.replace_with(&copy, &retired, NOW).expect("disk is healthy");
+            assert_eq!(base_offsets(&log), [0]);
+            device.power_loss();
+            let step = [&*copy, "orders+3", &*retired].map(|name| disk.exists(name));
+            directory::finish_replacements(&disk).await.expect("disk is healthy");
+            device.power_loss();
+            let recovery = RecoveryMode::Unclean { recovery_point: Offset(12) };
+            let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+            assert_eq!(base_offsets(&log).len(), if disk.exists(&retired) { 1 } else { 6 });
+            assert!(!log.is_damaged() && !disk.exists("orders+3"));
+            step
+        })
+    };
+    assert_eq!((0..40).map(run).collect::<collections::SortedSet<_>>().len(), 4, "each step occurs");
+}
+
+#[test]
+fn torn_write_below_recovery_point_of_replaced_log_is_no_damage() {
+    for seed in 0..40 {
+        simulated(seed, |disk, device| async move {
+            let (mut log, copy) = log_with_copy(&disk).await;
+            log.replace_with(&copy, "retired", NOW).expect("disk is healthy");
+            disk.sync_directory("").await.expect("disk is healthy");
+            leader_append(&mut log, plain_batch(25, 0), 0).expect("disk is healthy");
+            device.power_loss();
+            let recovery = RecoveryMode::Unclean { recovery_point: Offset(12) };
+            assert!(!open(&disk, tiny_config(), recovery).await.expect("log should open").is_damaged());
+        });
+    }
+}
+
+#[test]
+fn power_loss_after_first_offset_gap_causes_no_damage() {
+    for seed in 0..40 {
+        simulated(seed, |disk, device| async move {
+            let mut log = create(&disk, tiny_config()).await;
+            let offsets = [0, 5, 6, 7, 10, 11, 12, 13, 20, 21];
+            for offset in offsets {
+                let mut batch = plain_batch(1, 0);
+                protocol::record_batch::patch(&mut batch, Offset(offset), LeaderEpoch(0));
+                log.append_as_follower(&batch).expect("disk is healthy");
+            }
+            device.power_loss();
+            let log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
+            assert!(!log.is_damaged() && offsets.starts_with(&base_offsets(&log)), "{:?}", log.damage());
         });
     }
 }

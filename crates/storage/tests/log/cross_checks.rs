@@ -2,7 +2,7 @@
 //! mistaken for corrupt ones.
 
 use crate::support::*;
-use gregor_storage::{Log, LogConfig, LogError, RecoveryMode};
+use gregor_storage::{LeaderEpochs, LogConfig, LogError, RecoveryMode};
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
     record_batch::patch,
@@ -11,8 +11,6 @@ use runtime::{
     disk::{Disk, OpenMode},
     simulation::disk::{FileCorruption, SimDisk},
 };
-
-const CHECK_ALL: RecoveryMode = RecoveryMode::Unclean { recovery_point: Offset(0) };
 
 fn compacted() -> LogConfig {
     LogConfig { compacts: true, ..LogConfig::default() }
@@ -40,6 +38,7 @@ fn flip(device: &SimDisk, path: &str, bit: usize) {
 /// Replaces the segments of an empty log, as an operator does who copies them from Kafka.
 async fn install(disk: &Disk, segments: &[(i64, &[i64])]) {
     close(create(disk, LogConfig::default()).await).await;
+    mark_as_from_kafka(disk).await;
     for (base, offsets) in segments {
         for (suffix, bytes) in [("log", batches_at(offsets)), ("index", Vec::new()), ("timeindex", Vec::new())] {
             disk.write_atomically(&path(*base, suffix), &bytes).await.expect("disk is healthy");
@@ -48,7 +47,7 @@ async fn install(disk: &Disk, segments: &[(i64, &[i64])]) {
 }
 
 #[test]
-fn recovery_drops_only_last_batch_when_its_offsets_have_flipped_bit() {
+fn recovery_rejects_only_last_batch_when_its_offsets_have_flipped_bit() {
     // The bits of the base offset and of the last offset delta.
     for bit in (0..64).chain(23 * 8..27 * 8) {
         for recovery in [RecoveryMode::Clean, CHECK_ALL] {
@@ -60,8 +59,9 @@ fn recovery_drops_only_last_batch_when_its_offsets_have_flipped_bit() {
                 }
                 flip(&device, &path(0, "log"), batches_at(&[0, 1]).len() * 8 + bit);
                 let log = open(&disk, compacted(), recovery).await.expect("log should open");
-                assert_eq!((base_offsets(&log), log.log_end_offset()), (vec![0, 1], Offset(2)), "bit {bit}");
-                assert_eq!(log.is_missing_records(), recovery == RecoveryMode::Clean, "bit {bit}");
+                let end = Offset(if recovery == RecoveryMode::Clean { 3 } else { 2 });
+                assert_eq!((base_offsets(&log), log.log_end_offset()), (vec![0, 1], end), "bit {bit}");
+                assert_eq!(log.is_damaged(), recovery == RecoveryMode::Clean, "bit {bit}");
             });
         }
     }
@@ -79,20 +79,6 @@ fn recovery_drops_last_batch_when_flipped_bit_moves_it_by_its_record_count() {
 }
 
 #[test]
-fn recovery_keeps_last_batch_when_header_before_it_cannot_be_parsed() {
-    // The sign of the length, and a bit of the magic.
-    for bit in [8 * 8 + 7, 16 * 8 + 6] {
-        simulated(1, move |disk, device| async move {
-            let mut log = create(&disk, LogConfig::default()).await;
-            log.append_as_follower(&batches_at(&[0, 1, 2])).expect("disk is healthy");
-            flip(&device, &path(0, "log"), batches_at(&[0]).len() * 8 + bit);
-            let log = open(&disk, LogConfig::default(), CHECK_ALL).await.expect("log should open");
-            assert!(log.log_end_offset() == Offset(3) && log.is_missing_records(), "bit {bit}");
-        });
-    }
-}
-
-#[test]
 fn recovery_keeps_last_batch_when_gap_before_it_is_genuine() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, compacted()).await;
@@ -107,9 +93,10 @@ fn recovery_keeps_last_batch_when_gap_before_it_is_genuine() {
 
 #[test]
 fn recovery_keeps_records_and_epochs_when_leader_epoch_checkpoint_has_flipped_bit() {
-    let (file, contents) = ("orders-3/leader-epoch-checkpoint", "0\n3\n1 0\n2 12\n4 24\n");
+    let file = "orders-3/leader-epoch-checkpoint";
+    let length = LeaderEpochs::parse("0\n3\n1 0\n2 12\n4 24\n").expect("the text is valid").encode().len();
     // Only the four lowest bits turn a digit into another.
-    for bit in (0..contents.len() * 8).filter(|bit| bit % 8 < 4) {
+    for bit in (0..length * 8).filter(|bit| bit % 8 < 4) {
         for recovery in [RecoveryMode::Clean, RecoveryMode::Unclean { recovery_point: Offset(36) }] {
             simulated(1, move |disk, device| async move {
                 let (mut log, mut model) = (create(&disk, tiny_config()).await, LogModel::default());
@@ -118,53 +105,13 @@ fn recovery_keeps_records_and_epochs_when_leader_epoch_checkpoint_has_flipped_bi
                     leader_append(&mut log, plain_batch(2, at), 1 << (at / 6)).expect("disk is healthy");
                 }
                 close(log).await;
-                assert_eq!(device.written(file).as_deref(), Some(contents.as_bytes()));
+                assert_eq!(device.written(file).map(|bytes| bytes.len()), Some(length));
                 flip(&device, file, bit);
                 let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
                 assert_eq!(LogModel::from_log(&log), model, "bit {bit}");
                 assert_eq!(log.epochs(), model.epochs().entries(), "bit {bit}");
             });
         }
-    }
-}
-
-#[test]
-fn recovery_rebuilds_epochs_when_first_entry_of_checkpoint_has_moved_into_older_epoch() {
-    simulated(1, |disk, device| async move {
-        let (mut log, mut model) = (create(&disk, LogConfig::default()).await, LogModel::default());
-        for at in 0..8 {
-            model.append(&plain_batch(1, at), 1 << (at / 4));
-            leader_append(&mut log, plain_batch(1, at), 1 << (at / 4)).expect("disk is healthy");
-        }
-        log.set_log_start_offset(Offset(4)).expect("disk is healthy");
-        close(log).await;
-        // The entry `2 4` becomes `2 0`, and the log start offset is not checkpointed.
-        flip(&device, "orders-3/leader-epoch-checkpoint", "0\n1\n2 ".len() * 8 + 2);
-        let log = open(&disk, LogConfig::default(), RecoveryMode::Clean).await.expect("log should open");
-        assert_eq!(log.epochs(), model.epochs().entries());
-    });
-}
-
-#[test]
-fn recovery_rebuilds_epochs_when_first_entry_of_checkpoint_has_moved_onto_last_deleted_batch_of_older_epoch() {
-    for epochs in [[0, 0, 0, 0, 2, 8, 8, 8], [0, 0, 0, 1, 2, 8, 8, 8]] {
-        simulated(1, move |disk, device| async move {
-            let mut log = create(&disk, LogConfig::default()).await;
-            for epoch in epochs {
-                leader_append(&mut log, plain_batch(1, 0), epoch).expect("disk is healthy");
-            }
-            log.set_log_start_offset(Offset(7)).expect("disk is healthy");
-            close(log).await;
-            // The entry `8 7` becomes `8 3`, and the checkpoint still has the log start offset 4.
-            flip(&device, "orders-3/leader-epoch-checkpoint", "0\n1\n8 ".len() * 8 + 2);
-            let start = (RecoveryMode::Clean, Offset(4));
-            let log = Log::open_from(&disk, DIRECTORY, LogConfig::default(), start, WallMillis(0)).await;
-            let log = log.expect("log should open");
-            let epochs: Vec<_> =
-                log.epochs().iter().map(|entry| (entry.leader_epoch.0, entry.start_offset.0)).collect();
-            assert_eq!(epochs, [(2, 4), (8, 5)]);
-            assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![4, 5, 6, 7], false));
-        });
     }
 }
 
@@ -192,11 +139,12 @@ fn recovery_keeps_segments_when_swap_segment_ends_at_flipped_offset() {
 fn recovery_completes_swap_that_ends_in_gap_between_segments() {
     simulated(1, |disk, _| async move {
         install(&disk, &[(0, &[0, 1]), (2, &[2, 3]), (10, &[10, 11])]).await;
-        drop(open(&disk, LogConfig::default(), CHECK_ALL).await.expect("log should open"));
+        let recovery = RecoveryMode::Unclean { recovery_point: Offset(10) };
+        drop(open(&disk, LogConfig::default(), recovery).await.expect("log should open"));
         let swap = disk.open(&path(0, "log.swap"), OpenMode::CreateNew).expect("disk is healthy");
         swap.append(&batches_at(&[1, 3])).expect("disk is healthy");
         disk.remove_file(&path(0, "log")).expect("disk is healthy");
-        let log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
+        let log = open(&disk, compacted(), recovery).await.expect("log should open");
         assert_eq!((base_offsets(&log), log.segment_count()), (vec![1, 3, 10, 11], 2));
     });
 }
@@ -204,7 +152,7 @@ fn recovery_completes_swap_that_ends_in_gap_between_segments() {
 #[test]
 fn recovery_keeps_all_batches_of_log_that_kafka_compacted() {
     for first in [&[7, 52, 97][..], &[0, 52], &[52]] {
-        for recovery in [RecoveryMode::Clean, CHECK_ALL] {
+        for recovery in [RecoveryMode::Clean, RecoveryMode::Unclean { recovery_point: Offset(200) }] {
             simulated(1, move |disk, _| async move {
                 install(&disk, &[(0, first), (100, &[110, 199]), (200, &[200, 201])]).await;
                 let log = open(&disk, LogConfig::default(), recovery).await.expect("log should open");
@@ -223,7 +171,7 @@ fn recovery_completes_swap_from_kafka_that_dropped_its_last_batch() {
         disk.remove_file(&path(0, "log")).expect("disk is healthy");
         let recovery = RecoveryMode::Unclean { recovery_point: Offset(5) };
         let log = open(&disk, compacted(), recovery).await.expect("log should open");
-        assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![1, 3, 5, 6], false));
+        assert_eq!((base_offsets(&log), log.is_damaged()), (vec![1, 3, 5, 6], false));
     });
 }
 
@@ -238,7 +186,7 @@ fn follower_rolls_before_relative_offset_overflows() {
             for recovery in [RecoveryMode::Clean, CHECK_ALL] {
                 let log = open(&disk, LogConfig::default(), recovery).await.expect("log should open");
                 assert_eq!((base_offsets(&log), log.segment_count()), (offsets.to_vec(), 2), "{recovery:?}");
-                assert!(!log.is_missing_records());
+                assert!(!log.is_damaged());
             }
             let mut log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
             log.truncate_to(Offset(1)).expect("disk is healthy").await.expect("disk is healthy");
@@ -264,7 +212,7 @@ fn clean_start_skips_middle_of_segment_when_largest_timestamp_comes_early() {
         // Recovery would notice this magic byte if it read the header.
         flip(&device, &path(0, "log"), (300 * size + 16) * 8);
         let log = open(&disk, LogConfig::default(), RecoveryMode::Clean).await.expect("log should open");
-        assert!(!log.is_missing_records());
+        assert!(!log.is_damaged());
     });
 }
 

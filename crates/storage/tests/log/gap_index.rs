@@ -13,7 +13,6 @@ use runtime::{
     simulation::{self, disk::FileCorruption},
 };
 
-const CHECK_ALL: RecoveryMode = RecoveryMode::Unclean { recovery_point: Offset(0) };
 /// The offsets of the closed segment's batches, which have one record each. Each stays in order when its lowest bit
 /// flips.
 const OFFSETS: [i64; 6] = [0, 3, 4, 8, 12, 15];
@@ -92,7 +91,17 @@ fn recovery_keeps_batch_after_gap_when_next_batch_has_moved_onto_it() {
         close(log).await;
         flip(&device, 2);
         let log = open(&disk, compacted(), CHECK_ALL).await.expect("log should open");
-        assert_eq!(log.first_gap().map(|gap| (gap.from, gap.to)), Some((Offset(3), Offset(4))));
+        assert_eq!(damaged(&log), [3]);
+    });
+}
+
+#[test]
+fn recovery_keeps_batches_between_gaps_behind_flipped_bit_without_gap_index() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, compacted()).await;
+        [0, 3, 6, 9].into_iter().for_each(|offset| append_as_follower(&mut log, offset));
+        assert!(device.corrupt(&path("log"), FileCorruption::FlipBit { position: 30, bit: 0 }));
+        assert_eq!(base_offsets(&open(&disk, compacted(), CHECK_ALL).await.expect("log should open")), [3, 6, 9]);
     });
 }
 
@@ -180,7 +189,7 @@ fn cleaner_reports_corruption_when_batch_moved_within_gap() {
 }
 
 #[test]
-fn recovery_removes_only_moved_batch_when_it_scans_or_rebuilds_index() {
+fn recovery_rejects_only_moved_batch_when_it_scans_or_rebuilds_index() {
     #[allow(clippy::needless_range_loop, reason = "the batch index is used too")]
     for batch in 0..OFFSETS.len() {
         for recovery in [CHECK_ALL, RecoveryMode::Clean] {
@@ -193,8 +202,7 @@ fn recovery_removes_only_moved_batch_when_it_scans_or_rebuilds_index() {
                 for recovery in [recovery, CHECK_ALL] {
                     let log = open(&disk, compacted(), recovery).await.expect("log should open");
                     assert_eq!(base_offsets(&log), others, "batch {batch}, {recovery:?}");
-                    let gap = log.first_gap().expect("a record is missing");
-                    assert!((gap.from.0..gap.to.0).contains(&OFFSETS[batch]), "batch {batch}: {gap:?}");
+                    assert!(damaged(&log).contains(&OFFSETS[batch]), "batch {batch}");
                 }
             });
         }
@@ -210,7 +218,7 @@ fn log_stays_valid_when_gap_index_is_corrupt_or_lost() {
             assert!(device.corrupt(&path("gapindex"), corruption));
             for recovery in [RecoveryMode::Clean, CHECK_ALL] {
                 let log = open(&disk, compacted(), recovery).await.expect("log should open");
-                assert_eq!((base_offsets(&log), log.is_missing_records()), (all_offsets(), false), "{corruption:?}");
+                assert_eq!((base_offsets(&log), log.is_damaged()), (all_offsets(), false), "{corruption:?}");
             }
         });
     }
@@ -226,7 +234,7 @@ fn log_stays_valid_when_another_program_compacted_segment() {
         disk.write_atomically(&path("log"), &rewritten).await.expect("disk is healthy");
         for recovery in [RecoveryMode::Clean, CHECK_ALL] {
             let log = open(&disk, compacted(), recovery).await.expect("log should open");
-            assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![0, 3, 4, 12, 15, 16], false));
+            assert_eq!((base_offsets(&log), log.is_damaged()), (vec![0, 3, 4, 12, 15, 16], false));
         }
     });
 }
@@ -248,7 +256,7 @@ fn log_stays_valid_when_identical_batch_took_position_of_compacted_one() {
         disk.write_atomically(&path("log"), &rewritten).await.expect("disk is healthy");
         for recovery in [RecoveryMode::Clean, CHECK_ALL] {
             let log = open(&disk, compacted(), recovery).await.expect("log should open");
-            assert_eq!((base_offsets(&log), log.is_missing_records()), (vec![0, 9, 10, 11], false));
+            assert_eq!((base_offsets(&log), log.is_damaged()), (vec![0, 9, 10, 11], false));
         }
     });
 }

@@ -5,6 +5,7 @@ mod compaction;
 mod corruption;
 mod crash;
 mod cross_checks;
+mod damage;
 mod failures;
 mod gap_index;
 mod kafka_files;

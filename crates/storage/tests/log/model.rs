@@ -199,8 +199,9 @@ fn new_leader_checkpoints_epoch_at_log_end_offset() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, tiny_config()).await;
         leader_append(&mut log, plain_batch(3, 5), 1).expect("disk is healthy");
-        log.assign_epoch(LeaderEpoch(4), Offset(3)).await.expect("disk is healthy");
-        assert_eq!(device.durable("orders-3/leader-epoch-checkpoint").as_deref(), Some(&b"0\n2\n1 0\n4 3\n"[..]));
+        log.assign_epoch(LeaderEpoch(4)).expect("disk is healthy");
+        log.flush().await.expect("disk is healthy");
+        assert!(device.durable("orders-3/leader-epoch-checkpoint").is_some_and(|file| file.ends_with(b"\n1 0\n4 3\n")));
         assert_eq!(log.end_offset_for(LeaderEpoch(1)).map(|end| end.end_offset), Some(Offset(3)));
         assert_eq!(log.end_offset_for(LeaderEpoch(4)).map(|end| end.end_offset), Some(Offset(3)));
         // The epoch has no records, so a truncation at or past the log end offset removes it.

@@ -15,6 +15,7 @@ use runtime::{
 use std::future::Future;
 
 pub const DIRECTORY: &str = "orders-3";
+pub const CHECK_ALL: RecoveryMode = RecoveryMode::Unclean { recovery_point: Offset(0) };
 pub const NOW: WallMillis = WallMillis(1_000_000);
 
 pub fn topic_id() -> TopicId {
@@ -62,15 +63,6 @@ pub async fn create(disk: &Disk, config: LogConfig) -> Log {
 
 pub async fn open(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Result<Log, LogError> {
     Log::open(disk, DIRECTORY, config, recovery, NOW).await
-}
-
-/// Opens a log as a follower does, truncating it at the first missing record.
-pub async fn open_as_follower(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Result<Log, LogError> {
-    let mut log = open(disk, config, recovery).await?;
-    while let Some(step) = log.truncate_to_missing()? {
-        step.await?;
-    }
-    Ok(log)
 }
 
 /// Builds a batch as a producer sends it: records of about 20 bytes, with timestamps that increase from `timestamp`.
@@ -189,6 +181,7 @@ impl LogModel {
 
 /// Asserts that the log matches the model in end offset, size, batches, producer state and leader epochs.
 pub fn assert_matches_model(log: &Log, model: &LogModel) {
+    assert!(!log.is_damaged(), "{:?}", log.damage());
     assert_eq!(log.log_end_offset(), model.end());
     assert_eq!(log.size(), model.bytes().len() as u64);
     assert_eq!(LogModel::from_log(log).batches, model.batches);
@@ -200,10 +193,14 @@ pub fn assert_matches_model(log: &Log, model: &LogModel) {
     assert_eq!(epochs, model.epochs(), "leader epochs must match the batches");
 }
 
-/// Returns the base offsets of all batches, and asserts that each batch is valid.
+/// Returns the base offsets of all batches outside the known damage, and asserts that each is valid.
 pub fn base_offsets(log: &Log) -> Vec<i64> {
     let (mut at, mut found) = (log.log_start_offset(), Vec::new());
     while at < log.log_end_offset() {
+        if let Some(damage) = log.damage().iter().find(|damage| damage.contains(&at)) {
+            at = damage.end;
+            continue;
+        }
         let read = log.read(at, log.log_end_offset(), 1 << 20, true).expect("offset should be in range");
         read.check().expect("data should be valid");
         let bytes = read.slice.read().expect("read should succeed");
@@ -211,6 +208,32 @@ pub fn base_offsets(log: &Log) -> Vec<i64> {
         at = read.next_offset.max(at.plus(1));
     }
     found
+}
+
+/// Returns the paths of the log's segment files.
+pub fn segments(device: &simulation::disk::SimDisk) -> Vec<String> {
+    device.files().into_iter().filter(|path| path.starts_with("orders-3/") && path.ends_with(".log")).collect()
+}
+
+/// Verifies all segments, and records their damage.
+pub fn scrub(log: &mut Log) {
+    let mut offset = Offset(-1);
+    while let Some(scrub) = log.scrub(offset) {
+        let scrubbed = scrub.run().expect("disk is healthy");
+        offset = scrubbed.offsets.end;
+        log.record_damage(scrubbed);
+    }
+}
+
+/// Returns the damaged offsets.
+pub fn damaged(log: &Log) -> Vec<i64> {
+    log.damage().into_iter().flat_map(|damage| damage.start.0..damage.end.0).collect()
+}
+
+/// Gives the log the `partition.metadata` that Kafka writes.
+pub async fn mark_as_from_kafka(disk: &Disk) {
+    let contents = format!("version: 0\ntopic_id: {}", topic_id());
+    disk.write_atomically("orders-3/partition.metadata", contents.as_bytes()).await.expect("disk is healthy");
 }
 
 pub async fn close(mut log: Log) {

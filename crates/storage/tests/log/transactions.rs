@@ -114,10 +114,7 @@ impl Fixture {
         let start = (recovery, self.log.log_start_offset());
         let opened = Log::open_from(&self.disk, DIRECTORY, self.log.config().clone(), start, NOW).await;
         self.log = opened.expect("log should open");
-        // A power loss may leave a gap in the part that was not flushed.
-        while let Some(step) = self.log.truncate_to_missing().expect("disk is healthy") {
-            step.await.expect("disk is healthy");
-        }
+        assert!(!self.log.is_damaged(), "{:?}", self.log.damage());
         self.model.truncate(self.log.log_end_offset().0 as usize);
         self.leader_epoch += 1;
     }
@@ -391,30 +388,31 @@ async fn lose_marker(mut fixture: Fixture, is_followed: bool, corrupt: fn(u64, u
     let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
     fixture.log = open(&fixture.disk, tiny_config(), recovery).await.expect("disk is healthy");
     fixture
-        .log
-        .accept_missing(Offset(i64::MAX))
-        .expect("disk is healthy")
-        .expect("the marker is missing")
-        .await
-        .expect("disk is healthy");
-    fixture
 }
 
 #[test]
 fn transaction_stays_open_until_its_torn_marker_is_written_again() {
-    let tear: fn(u64, u64) -> _ = |position, length| FileCorruption::LoseTail { length: position + length / 2 };
-    let garble: fn(u64, u64) -> _ =
-        |position, length| FileCorruption::FlipBit { position: position + length - 1, bit: 0 };
-    for (is_followed, corrupt) in [(false, tear), (true, garble)] {
-        simulated(1, move |disk, device| async move {
-            let mut fixture = lose_marker(Fixture::new(disk, device, tiny_config()).await, is_followed, corrupt).await;
-            assert_eq!(fixture.log.last_stable_offset(fixture.log.log_end_offset()), Offset(0));
-            fixture.append(0, Some(TransactionResult::Abort));
-            let end = fixture.log.log_end_offset();
-            assert_eq!(fixture.log.last_stable_offset(end), end);
-            assert_eq!(fixture.log.aborted_transactions(Offset(0)..end).unwrap().len(), 1);
-        });
-    }
+    simulated(1, |disk, device| async move {
+        let tear: fn(u64, u64) -> _ = |position, length| FileCorruption::LoseTail { length: position + length / 2 };
+        let mut fixture = lose_marker(Fixture::new(disk, device, tiny_config()).await, false, tear).await;
+        assert_eq!(fixture.log.last_stable_offset(fixture.log.log_end_offset()), Offset(0));
+        fixture.append(0, Some(TransactionResult::Abort));
+        let end = fixture.log.log_end_offset();
+        assert_eq!(fixture.log.last_stable_offset(end), end);
+        assert_eq!(fixture.log.aborted_transactions(Offset(0)..end).unwrap().len(), 1);
+    });
+}
+
+#[test]
+fn log_with_damaged_marker_rejects_appends_and_lookups_of_aborted_transactions() {
+    simulated(1, |disk, device| async move {
+        let garble: fn(u64, u64) -> _ =
+            |position, length| FileCorruption::FlipBit { position: position + length - 1, bit: 0 };
+        let mut log = lose_marker(Fixture::new(disk, device, tiny_config()).await, true, garble).await.log;
+        assert_eq!(damaged(&log), [1]);
+        assert!(log.aborted_transactions(Offset(0)..Offset(1)).is_err());
+        assert!(leader_append(&mut log, plain_batch(1, 0), 9).is_err());
+    });
 }
 
 #[test]
