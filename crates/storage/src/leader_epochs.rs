@@ -233,7 +233,9 @@ mod tests {
 
     #[test]
     fn epoch_checkpoint_format_matches_kafka() {
-        assert_eq!(epochs(&[(0, 0), (3, 28)]).encode(), "0\n2\n0 0\n3 28\n");
+        let text = "0\n3\n2147483647 1356735991\n0 0\n3 28\n";
+        assert_eq!(epochs(&[(0, 0), (3, 28)]).encode(), text);
+        assert_eq!(LeaderEpochs::parse(text), Ok(epochs(&[(0, 0), (3, 28)])));
         assert_eq!(LeaderEpochs::parse("0\n1\n0 0\n"), Ok(epochs(&[(0, 0)])));
         assert_eq!(LeaderEpochs::parse(""), Ok(LeaderEpochs::default()));
         assert!(LeaderEpochs::parse("1\n0\n").is_err());

@@ -58,7 +58,7 @@ const TABLE: &[(&str, FileKind)] = &[
     (".lock", MARKER),
     ("compacted", MARKER),
     ("placeholder", MARKER),
-    ("truncated", MARKER),
+    ("*truncated", MARKER),
     ("unrecovered", MARKER),
     ("*.compaction", MARKER),
     ("*.cleaned", UNUSED),

@@ -505,8 +505,8 @@ fn batches_appended_after_truncation_survive_earlier_failed_fsync() {
         log.flush().await.expect("disk is healthy");
         log.recovery_point_stored(log.recovery_point());
         drop(log);
+        assert!(!device.files().iter().any(|path| path.ends_with("truncated")));
         device.power_loss();
-        assert!(!disk.exists(&format!("{DIRECTORY}/truncated")));
         let log = open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: model.end() })
             .await
             .expect("log should open");
