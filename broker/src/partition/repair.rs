@@ -179,19 +179,24 @@ impl Partition {
         self.replica.lock().repair.is_some_and(|repair| repair.resigns_in == Some(leader_epoch))
     }
 
-    /// Syncs and verifies a log with new damage, so that a crash cuts nothing off, and the repair knows what it needs.
-    pub async fn locate_damage(&self) {
+    /// Syncs a log with new damage, so that no crash cuts it off there. Returns whether it has any.
+    pub async fn sync_new_damage(&self) -> bool {
         let flush = {
             let replica = self.replica.lock();
-            replica
-                .repair
-                .filter(|repair| !repair.is_located)
-                .map(|_| (replica.log.flush(), replica.log.log_end_offset()))
+            replica.repair.filter(|repair| !repair.is_located).map(|_| replica.log.flush())
         };
-        let Some((flush, end)) = flush else { return };
-        if let Err(error) = flush.await {
-            return self.on_failure(&error);
-        }
+        let Some(flush) = flush else { return false };
+        flush.await.inspect_err(|error| self.on_failure(error)).is_ok()
+    }
+
+    /// Whether the last batch may have a corrupt leader epoch, which a copy of the log would take for verified.
+    pub fn has_unconfirmed_batch(&self) -> bool {
+        self.replica.lock().log.unconfirmed_batch().is_some()
+    }
+
+    /// Verifies the whole log, so that the repair knows what it needs.
+    pub async fn locate_damage(&self) {
+        let end = self.status().log_end_offset;
         let mut offset = Offset(-1);
         while offset < end
             && let Some(next) = self.scrub(offset).await

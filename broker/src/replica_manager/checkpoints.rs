@@ -205,7 +205,7 @@ impl ReplicaManager {
         join_all((0..self.directories.len()).map(|dir_index| self.write_recovery_points(dir_index))).await;
     }
 
-    async fn write_recovery_points(&self, dir_index: usize) {
+    pub(super) async fn write_recovery_points(&self, dir_index: usize) {
         let directory = &self.directories[dir_index];
         if directory.has_failed() {
             return;

@@ -261,7 +261,14 @@ impl ReplicaManager {
         if origin.has_gaps {
             log.allow_gaps()?;
         }
-        partition.locate_damage().await;
+        if partition.sync_new_damage().await {
+            self.write_recovery_points(partition.directory()).await;
+            partition.locate_damage().await;
+        }
+        while partition.has_unconfirmed_batch() {
+            progress.check(partition)?;
+            time::sleep(POLL_INTERVAL).await;
+        }
         let mut copy = FutureLog {
             manager: self,
             partition,

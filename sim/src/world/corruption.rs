@@ -236,13 +236,17 @@ pub(super) fn batch_starts(segment: &[u8]) -> Vec<u64> {
     starts
 }
 
-/// Returns the base offsets of the batches that differ between a segment and its corrupted copy.
+/// Returns the base offsets of the batches that a corrupted copy of a segment has changed, or hides behind a length in
+/// which more than one bit is wrong. Only an index, which may be lost, then leads to them (`docs/repair.md`).
 fn changed_offsets(segment: &[u8], corrupted: &[u8]) -> impl Iterator<Item = Offset> {
-    let mut at = 0;
+    let (mut at, mut is_hidden) = (0, false);
     let of_batch = move |(header, _): (BatchHeader, _)| {
         let range = at..at + header.size();
         at = range.end;
-        (segment.get(range.clone()) != corrupted.get(range)).then_some(header.base_offset)
+        let framing =
+            (range.start + 8..range.start + HEADER_BYTES as usize).map(|at| (segment[at] ^ corrupted[at]).count_ones());
+        is_hidden |= framing.sum::<u32>() > 1;
+        (is_hidden || segment.get(range.clone()) != corrupted.get(range)).then_some(header.base_offset)
     };
     batches(segment).map_while(Result::ok).filter_map(of_batch)
 }

@@ -164,6 +164,8 @@ impl FutureLog<'_> {
         self.start_at(BatchHeader::parse(records).map_or(from, |first| first.base_offset.min(from))).await?;
         self.log.set_compaction_state(compaction)?.await?;
         self.log.append_as_follower(records)?;
+        // A log that cannot roll takes only some of the batches.
+        let next = if records.is_empty() { next } else { self.log.log_end_offset() };
         self.log.release_transactions(self.partition.status().high_watermark);
         self.manager.context.throttles.moves.record(records.len() as u64, monotonic_now());
         self.position = CopyPosition { offset: next, compaction: Some(compaction) };

@@ -12,6 +12,8 @@ use storage::event::LogEvent;
 pub(super) struct ReplicaCorruption {
     /// The base offsets of the corrupt batches.
     offsets: SortedSet<Offset>,
+    /// Those that a truncation has removed while earlier ones stayed.
+    truncated: SortedSet<Offset>,
     /// Whether the corrupt batches have been removed, and the replica has not rejoined the ISR since.
     removed: bool,
     /// The upper bound (exclusive) of the offsets that were lost with the corrupt batches.
@@ -323,7 +325,7 @@ impl Ledger {
                 corruption.lost_below = corruption.lost_below.max(end);
             }
             match corruption.offsets.first() {
-                Some(first) if *first < to => drop(corruption.offsets.split_off(&to)),
+                Some(first) if *first < to => corruption.truncated = corruption.offsets.split_off(&to),
                 Some(_) => corruption.removed = true,
                 None => {}
             }
@@ -341,10 +343,11 @@ impl Ledger {
         self.corruption.get_mut(&(broker, partition)).into_iter().for_each(|corruption| corruption.removed = true);
     }
 
-    /// Records that a deleted log has reappeared, including its corrupt batches.
+    /// Records that a deletion or truncation is undone, so that the corrupt batches are back.
     pub(super) fn restore_corruption(&mut self, broker: BrokerId, partition: TopicPartition) {
         if let Some(corruption) = self.corruption.get_mut(&(broker, partition)) {
             corruption.removed = false;
+            corruption.offsets.extend(std::mem::take(&mut corruption.truncated));
         }
     }
 

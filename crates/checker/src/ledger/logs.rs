@@ -32,12 +32,21 @@ impl Ledger {
                 }
             }
             _ => {
+                self.track_undone_truncation(broker, tp, event);
                 self.track_flipped_epoch(broker, tp, event);
                 self.log_changed(broker, tp, event);
             }
         }
         if let LogEvent::Opened { .. } = event {
             self.log_opened(broker, tp);
+        }
+    }
+
+    /// Restores the corruption of a log in which recovery finds records that it had truncated.
+    fn track_undone_truncation(&mut self, broker: BrokerId, tp: TopicPartition, event: &LogEvent) {
+        let (LogEvent::Recovered { base_offset: at, .. } | LogEvent::Damaged { from: at, .. }) = event else { return };
+        if self.replica(broker, tp).is_some_and(|it| *at >= it.log_end_offset && !it.truncated_batches.is_empty()) {
+            self.restore_corruption(broker, tp);
         }
     }
 

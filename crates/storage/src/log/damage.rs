@@ -69,8 +69,9 @@ pub struct SegmentScrub {
     gap_index: GapIndex,
     /// The positions in the offset index, unless they are in its file.
     indexed: Option<Vec<u64>>,
-    /// The positions after the damage that is already known.
-    resumed: Vec<u64>,
+    /// The bytes that are already known to be damaged.
+    damaged: Vec<Range<u64>>,
+    is_read_only: bool,
     epochs: LeaderEpochs,
 }
 
@@ -92,7 +93,7 @@ impl SegmentScrub {
         let Range { start, end } = self.offsets;
         let mut indexed =
             self.indexed.unwrap_or_else(|| OffsetIndex::read_positions(&self.disk, &format!("{}.index", self.stem)));
-        indexed.extend(self.resumed);
+        indexed.extend(self.damaged.iter().map(|damaged| damaged.end));
         indexed.sort_unstable();
         let facts = SegmentFacts {
             expected: BatchConstraints::at_start(start, Some(end), self.has_gaps),
@@ -100,6 +101,7 @@ impl SegmentScrub {
             indexed,
             epochs: self.epochs,
             are_epochs_current: true,
+            rejected: if self.is_read_only { self.damaged } else { Vec::new() },
             synced_below: end,
             following: None,
         };
@@ -122,14 +124,17 @@ impl SegmentScrub {
     }
 }
 
-/// Returns how many of the first `size` bytes exist. An open file does not notice that another process has shortened it.
+/// Returns how many of its first `size` bytes a file still has. [`File::len`] knows only what this process has written.
 fn readable_size(file: &File, size: u64) -> io::Result<u64> {
-    let (mut low, mut high) = (0, size);
-    while low < high {
-        let middle = if high == size { size } else { (low + high).div_ceil(2) };
-        if file.read_at(&mut [0], middle - 1)? == 1 { low = middle } else { high = middle - 1 }
+    let (mut least, mut most, mut tried) = (0, size, size);
+    while least < most {
+        match file.read_at(&mut [0], tried - 1)? {
+            0 => most = tried - 1,
+            _ => least = tried,
+        }
+        tried = (least + most).div_ceil(2);
     }
-    Ok(low)
+    Ok(least)
 }
 
 impl Log {
@@ -179,7 +184,8 @@ impl Log {
             ends_with_batch: !self.gaps || segment.check_intact(segment.end_offset.plus(-1)).is_err(),
             gap_index: segment.gap_index.clone(),
             indexed: segment.offset_index.positions(),
-            resumed: segment.damage.iter().map(|damage| damage.positions.end).collect(),
+            damaged: segment.damage.iter().map(|damage| damage.positions.clone()).collect(),
+            is_read_only: self.is_read_only,
             epochs: self.epochs.clone(),
         })
     }
