@@ -160,7 +160,7 @@ impl Partition {
         let Some(progress) = state.follower_progress() else { return };
         let end = state.log_end_offset();
         let has_all = |(follower, reached)| reached == end && progress.isr().contains(&follower);
-        if state.high_watermark() < end || !progress.followers().all(has_all) || state.is_ahead_of_metadata() {
+        if state.high_watermark() < end || !progress.followers().all(has_all) {
             self.changes.schedule(Job::IsrCheck);
         }
     }

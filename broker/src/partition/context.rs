@@ -9,16 +9,17 @@ use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, MonotonicMillis, TopicPartition, WallMillis};
+use protocol::internal::MetadataCheckpoint;
 use runtime::sync::{Lock, LockRank, Semaphore, mpsc};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most recently published metadata image.
-pub struct CurrentImage(Lock<Arc<Image>>);
+/// The most recently published metadata image, and the checkpoint in the last AlterPartition response.
+pub struct CurrentImage(Lock<Arc<Image>>, Lock<Option<MetadataCheckpoint>>);
 
 impl Default for CurrentImage {
     fn default() -> Self {
-        Self(Lock::new(LockRank::Image, Arc::default()))
+        Self(Lock::new(LockRank::Image, Arc::default()), Lock::new(LockRank::Image, None))
     }
 }
 
@@ -31,6 +32,22 @@ impl CurrentImage {
     /// Replaces the image.
     pub fn set(&self, image: Arc<Image>) {
         *self.0.lock() = image;
+    }
+
+    /// Replaces the checkpoint of the last AlterPartition response.
+    pub fn set_response_checkpoint(&self, checkpoint: Option<MetadataCheckpoint>) {
+        *self.1.lock() = checkpoint;
+    }
+
+    /// Returns that checkpoint, unless the image has reached it.
+    pub fn checkpoint_ahead(&self) -> Option<MetadataCheckpoint> {
+        let checkpoint = *self.1.lock();
+        checkpoint.filter(|checkpoint| !self.get().history().contains(checkpoint.position))
+    }
+
+    /// Returns the checkpoint of the latest metadata on which the replicas may have acted.
+    pub fn checkpoint(&self) -> MetadataCheckpoint {
+        self.checkpoint_ahead().unwrap_or_else(|| self.get().checkpoint())
     }
 
     /// Returns the epoch of the broker's registration, whether or not the broker is fenced.

@@ -44,12 +44,15 @@ impl ReplicaManager {
             return;
         }
         let mut checkpoints = directory.checkpoints.lock().await;
+        let ahead = runtime::mutated!("isr-response-is-not-checkpointed", self.context.image.checkpoint_ahead(), None);
         let image = self.context.image.get();
-        if checkpoints.metadata_offset == image.offset() {
+        let offset = ahead.map_or(image.offset(), |ahead| ahead.position.offset);
+        if checkpoints.metadata_offset == offset {
             return;
         }
-        match directory.disk.write_atomically(METADATA_CHECKPOINT, &image.checkpoint().encode()).await {
-            Ok(()) => checkpoints.metadata_offset = image.offset(),
+        let checkpoint = ahead.unwrap_or_else(|| image.checkpoint());
+        match directory.disk.write_atomically(METADATA_CHECKPOINT, &checkpoint.encode()).await {
+            Ok(()) => checkpoints.metadata_offset = offset,
             Err(error) => self.fail_on_error(number, Err(LogError::io("write", METADATA_CHECKPOINT, error))),
         }
     }

@@ -3,6 +3,10 @@
 //!
 //! The partition state machine decides the ISR and interprets each response. One request is in flight at a time, as in
 //! Kafka's `AlterPartitionManager`. This task also drives the periodic check for lagging followers.
+//!
+//! A response reveals metadata that may be in no broker's image, and that a restore of the quorum can lose. Each request
+//! therefore has the latest checkpoint that this broker knows, and requests continue, even without proposals, until the
+//! image has reached it (`controller/src/control/partitions/restore.rs`).
 
 use crate::controller_link::ControllerLink;
 use crate::partition::STALL_POLL_INTERVAL;
@@ -12,14 +16,14 @@ use crate::replica_manager::ReplicaManager;
 use collections::SortedMap;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
-use protocol::internal::committed_min_isr;
+use protocol::internal::{MetadataCheckpoint, committed_min_isr};
 use protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse,
     alter_partition_request::{BrokerState, PartitionData, TopicData},
 };
 use runtime::sync::{Shutdown, mpsc};
 use runtime::time::{self, Instant};
-use runtime::{buggify, rand};
+use runtime::{buggify, mutated, rand};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +34,8 @@ const PARTITIONS_MAX: usize = 5_000;
 
 /// The backoff before a proposal is sent again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// The time between requests while the image lacks the checkpoint of a response.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The task that sends ISR proposals to the controller.
 pub struct AlterPartitionManager {
@@ -73,11 +79,13 @@ impl AlterPartitionManager {
     pub async fn run(mut self, shutdown: Shutdown) {
         let interval = (self.context.lag_max / 2).max(Duration::from_millis(1));
         let mut tick = time::now() + interval;
+        let mut report_at = time::now();
         while !shutdown.is_requested() {
             for (tp, proposal, response) in std::mem::take(&mut self.undelivered) {
                 self.deliver(tp, proposal, response);
             }
-            let due = !self.pending.is_empty();
+            let due = self.has_request();
+            let send_at = if self.pending.is_empty() { report_at } else { self.not_before };
             runtime::select! {
                 () = shutdown.requested() => return,
                 () = time::sleep_until(tick) => {
@@ -89,13 +97,27 @@ impl AlterPartitionManager {
                     None => return,
                 },
                 () = async { time::sleep(STALL_POLL_INTERVAL).await }, if !self.undelivered.is_empty() => {}
-                () = time::sleep_until(self.not_before), if due => {
+                () = time::sleep_until(send_at), if due => {
                     runtime::select! {
                         () = shutdown.requested() => return,
-                        () = self.send() => {}
+                        () = self.send() => report_at = time::now() + REPORT_INTERVAL,
                     }
                 }
             }
+        }
+    }
+
+    fn has_request(&self) -> bool {
+        !self.pending.is_empty()
+            || mutated!("lost-isr-change-is-not-reported", self.context.image.checkpoint_ahead().is_some(), false)
+    }
+
+    /// Keeps the checkpoint of a response, or forgets the previous one once the controller has acted on its loss.
+    fn keep_checkpoint(&self, response: &AlterPartitionResponse) {
+        let field = response.unknown_tagged_fields.get(&MetadataCheckpoint::TAG);
+        let checkpoint = field.and_then(|bytes| MetadataCheckpoint::decode(bytes));
+        if checkpoint.is_some() || response.error_code == ErrorCode::OffsetOutOfRange.code() {
+            self.context.image.set_response_checkpoint(checkpoint);
         }
     }
 
@@ -105,6 +127,9 @@ impl AlterPartitionManager {
 
     /// Sends the pending proposals in one request, and passes each result to its partition.
     async fn send(&mut self) {
+        if !self.has_request() {
+            return;
+        }
         if buggify!("late-alter-partition") {
             time::sleep(Duration::from_millis(rand::range(1..500))).await;
         }
@@ -118,9 +143,13 @@ impl AlterPartitionManager {
         self.last_sent = due.last().copied();
         let sent: SortedMap<_, _> = due.into_iter().filter_map(|tp| Some((tp, self.pending.remove(&tp)?))).collect();
         let broker_epoch = self.context.image.broker_epoch(self.context.local).unwrap_or(BrokerEpoch::UNKNOWN);
-        let request = request(self.context.local, broker_epoch, &sent);
+        let request = request(self.context.local, broker_epoch, &sent)
+            .with_unknown_tagged_field(MetadataCheckpoint::TAG, self.context.image.checkpoint().encode());
         let results = match self.controller.call(&request, time::now() + REQUEST_TIMEOUT).await {
-            Ok(response) => results(&response),
+            Ok(response) => {
+                self.keep_checkpoint(&response);
+                results(&response)
+            }
             Err(error) => {
                 tracing::debug!(%error, "AlterPartition request failed");
                 ProposalResults { top_level_error: Some(ErrorCode::NetworkException), by_partition: SortedMap::new() }

@@ -22,8 +22,8 @@
 use super::directories;
 use super::draft::MetadataDraft;
 use super::partitions::{
-    RemovalKind, elect_missing_leaders, has_leaderships, is_metadata_lost, recover_from_restore, remove_broker,
-    remove_corrupt, remove_offline_from_elr, remove_offline_replicas, unassign_replaced_dirs,
+    RemovalKind, elect_missing_leaders, has_leaderships, is_metadata_lost, recover_from_restore, recover_if_lost,
+    remove_broker, remove_corrupt, remove_offline_from_elr, remove_offline_replicas, unassign_replaced_dirs,
 };
 use super::sessions::BrokerSessions;
 use collections::{SortedMap, SortedSet};
@@ -78,7 +78,13 @@ pub(super) fn register(
             let broker_epoch = write_registration(draft, request, registration);
             response.with_broker_epoch(broker_epoch.0)
         }
-        Err(code) => response.with_error_code(code as i16).with_broker_epoch(BrokerEpoch::UNKNOWN.0),
+        Err(code) => {
+            // The report of a restore cannot wait for the old session to expire, which elects from the restored ISRs.
+            if code == ErrorCode::DuplicateBrokerRegistration {
+                recover_if_lost(draft, request.broker_id.into(), MetadataCheckpoint::from_request(request));
+            }
+            response.with_error_code(code as i16).with_broker_epoch(BrokerEpoch::UNKNOWN.0)
+        }
     }
 }
 

@@ -20,7 +20,9 @@ pub(super) use lost::{mark_replica_lost, remove_offline_from_elr, reset_replica}
 pub(super) use proposals::alter;
 pub(super) use reassignment::{list as list_reassignments, reassign};
 pub(super) use recovery::recover;
-pub(super) use restore::{is_metadata_lost, is_recovering_from_restore, recover_from_restore, unassign_replaced_dirs};
+pub(super) use restore::{
+    is_metadata_lost, is_recovering_from_restore, recover_from_restore, recover_if_lost, unassign_replaced_dirs,
+};
 
 use super::draft::MetadataDraft;
 use epochs::epoch_bump;

@@ -8,8 +8,8 @@
 //! - A response includes `min.insync.replicas`, because it may overtake an increase. The high watermark would otherwise
 //!   pass the controller's ELR (KIP-966).
 //! - Only the metadata starts a leader epoch.
-//! - A restore of the quorum can lose a state that no broker has in its metadata, so that none reports the restore.
-//!   A leader that is ahead of its metadata therefore proposes its ISR again at each check for lagging followers.
+//! - A restore of the quorum can lose a state that no broker has in its metadata.
+//!   `broker/src/replication/isr_updates.rs` reports that.
 
 use super::{PartitionState, ReplicaRole};
 use crate::partition::isr::{IsrProposal, IsrResponse};
@@ -53,19 +53,12 @@ impl PartitionState {
         progress.in_flight() == Some(proposal)
     }
 
-    /// Returns whether this leader has its ISR from a response that the metadata has not reached yet.
-    pub fn is_ahead_of_metadata(&self) -> bool {
-        self.min_isr_ahead.is_some()
-    }
-
-    /// Proposes the ISR without its lagging followers, if there are any or the metadata lacks that ISR. The caller must
-    /// then call [`Self::reevaluate`], because a lagging follower outside the ISR no longer holds back the high
-    /// watermark.
+    /// Proposes the ISR without its lagging followers, if there are any. The caller must then call
+    /// [`Self::reevaluate`], because a lagging follower outside the ISR no longer holds back the high watermark.
     pub fn on_tick(&mut self, now: MonotonicMillis) -> Option<IsrProposal> {
-        let is_ahead = mutated!("lost-isr-change-is-not-repeated", self.is_ahead_of_metadata(), false);
         let ReplicaRole::Leader(progress) = &mut self.role else { return None };
         let staying = progress.caught_up_members(self.log_end_offset, now);
-        (!progress.is_in_flight() && (staying != *progress.isr() || is_ahead))
+        (!progress.is_in_flight() && staying != *progress.isr())
             .then(|| progress.propose(self.leader_epoch, self.partition_epoch, staying))
     }
 }

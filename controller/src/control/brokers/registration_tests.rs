@@ -72,7 +72,7 @@ fn registration_without_quorum_id_fails_only_when_broker_cannot_have_followed_th
 }
 
 #[test]
-fn registration_with_lost_metadata_starts_restart_grace_period_only_when_accepted() {
+fn registration_without_quorum_id_starts_restart_grace_period_only_when_accepted() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     let mut request = fixture.registration(1, 2, None);
     lost_checkpoint().add_to(&mut request);

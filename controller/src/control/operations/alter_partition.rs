@@ -1,7 +1,8 @@
 //! Pure. AlterPartition (56): a leader proposes an ISR change.
 
 use super::{Operation, ThrottleSetter};
-use crate::control::{ControllerState, MetadataDraft, partitions};
+use crate::control::{ControllerState, Decision, MetadataDraft, partitions};
+use metadata::image::Image;
 use protocol::{
     error_code::ErrorCode,
     ids::MonotonicMillis,
@@ -20,5 +21,13 @@ impl Operation for AlterPartitionRequest {
 
     fn error_response(&self, code: ErrorCode) -> Self::Response {
         AlterPartitionResponse::default().with_error_code(code.code())
+    }
+
+    fn handle(&self, control: &mut ControllerState, image: &Image, now: MonotonicMillis) -> Decision<Self::Response> {
+        let decision = control.decide(image, self, now);
+        if !decision.records.is_empty() && decision.response.error_code == ErrorCode::OffsetOutOfRange.code() {
+            control.recoveries.record_restore(now);
+        }
+        decision
     }
 }

@@ -1,19 +1,22 @@
 //! Pure. AlterPartition: validates and commits the ISR changes that leaders propose (KIP-497).
 
-use super::epochs::{epoch_bump, needs_epoch_bump};
-use super::{is_electable, new_change, push_change};
+use super::epochs::epoch_bump;
+use super::{is_electable, new_change, push_change, recover_if_lost};
 use crate::control::{brokers::check_epoch, draft::MetadataDraft};
 use metadata::image::{Image, PartitionImage};
 use metadata::record::LeaderRecoveryState;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
-use protocol::internal::with_committed_min_isr;
+use protocol::internal::{MetadataCheckpoint, with_committed_min_isr};
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData};
 use protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, WireBrokerId, alter_partition_response as response,
 };
 
 /// Handles AlterPartition: ISR changes proposed by leaders (`ReplicationControlManager.alterPartition`, KIP-497).
+///
+/// The response has the checkpoint of the metadata that it reveals, and the request has the latest one that the leader
+/// knows. If a restore has lost that one, the recovery starts and the error is `OFFSET_OUT_OF_RANGE`.
 #[instrumentation::mutate]
 pub(in crate::control) fn alter(
     draft: &mut MetadataDraft<'_>,
@@ -23,6 +26,10 @@ pub(in crate::control) fn alter(
     if let Err(code) = check_epoch(draft.image(), sender, BrokerEpoch(request.broker_epoch)) {
         return AlterPartitionResponse::default().with_error_code(code as i16);
     }
+    let known = request.unknown_tagged_fields.get(&MetadataCheckpoint::TAG);
+    if recover_if_lost(draft, sender, known.and_then(|bytes| MetadataCheckpoint::decode(bytes))) {
+        return AlterPartitionResponse::default().with_error_code(ErrorCode::OffsetOutOfRange.code());
+    }
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let topic_id = TopicId(topic.topic_id);
@@ -30,7 +37,8 @@ pub(in crate::control) fn alter(
         let partitions = topic.partitions.iter().map(alter).collect();
         topics.push(response::TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions));
     }
-    AlterPartitionResponse::default().with_topics(topics)
+    let checkpoint = draft.image().checkpoint().encode();
+    AlterPartitionResponse::default().with_topics(topics).with_unknown_tagged_field(MetadataCheckpoint::TAG, checkpoint)
 }
 
 /// Decides one proposal. Its leader gets the resulting state even after a rejection, so that it needs no metadata for
@@ -77,7 +85,9 @@ fn change_isr(
                 code == ErrorCode::IneligibleReplica,
                 "controller: AlterPartition proposes an ineligible replica"
             );
-            if needs_epoch_bump(draft.image(), sender, tp, proposal, code) {
+            // Unlike in Kafka. A leader waits for the proposed members until the partition epoch has passed that of
+            // its proposal, because until then a late copy of the request can succeed.
+            if runtime::mutated!("rejection-keeps-partition-epoch", code == ErrorCode::IneligibleReplica, false) {
                 draft.push(epoch_bump(tp, None));
             }
             return code;
@@ -112,7 +122,7 @@ fn validate(
     let state = image.partition(tp).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let (leader_epoch, partition_epoch) =
         (LeaderEpoch(proposal.leader_epoch), PartitionEpoch(proposal.partition_epoch));
-    // An epoch from the future means that the leader has seen a newer active controller, or a restore has lost it.
+    // An epoch from the future means that the leader has seen a newer active controller.
     if leader_epoch > state.leader_epoch || partition_epoch > state.partition_epoch {
         return Err(ErrorCode::NotController);
     }

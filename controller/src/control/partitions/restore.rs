@@ -25,7 +25,23 @@ pub(in crate::control) fn is_metadata_lost(image: &Image, checkpoint: &MetadataC
     !image.history().contains(checkpoint.position) || checkpoint.next_producer_id > image.producer_ids.next_producer_id
 }
 
-/// Starts the recovery when a registering broker has applied metadata that is missing from this controller's log.
+/// Starts the recovery if a broker's checkpoint is of this quorum and is lost, and returns whether it is.
+#[instrumentation::mutate]
+pub(in crate::control) fn recover_if_lost(
+    draft: &mut MetadataDraft<'_>,
+    broker_id: BrokerId,
+    checkpoint: Option<MetadataCheckpoint>,
+) -> bool {
+    let image = draft.image();
+    let lost = checkpoint.filter(|known| {
+        known.quorum_id.is_some() && known.quorum_id == image.quorum_id() && is_metadata_lost(image, known)
+    });
+    let Some(checkpoint) = runtime::mutated!("trusted-backup", &lost, &None) else { return false };
+    recover_from_restore(draft, broker_id, checkpoint);
+    true
+}
+
+/// Starts the recovery when a broker knows of metadata that is missing from this controller's log.
 #[instrumentation::mutate]
 pub(in crate::control) fn recover_from_restore(
     draft: &mut MetadataDraft<'_>,

@@ -91,15 +91,6 @@ fn alter_partition_rejects_unknown_topic_stale_sender_and_follower() {
 }
 
 #[test]
-fn alter_partition_reaches_lost_partition_epoch_only_for_leader() {
-    let mut fixture = orders();
-    let mut proposal = fixture.isr_proposal("orders", &[3, 1]);
-    proposal.1.partition_epoch += 2;
-    let codes = [1, 3, 3, 3].map(|sender| fixture.alter_as(sender, proposal.clone()));
-    assert_eq!(codes, [ErrorCode::NotController, ErrorCode::NotController, ErrorCode::NotController, ErrorCode::None]);
-}
-
-#[test]
 fn alter_partition_validates_in_kafka_order() {
     // The order of the checks: future epochs, stale leader epoch, sender is the leader, stale partition epoch,
     // well-formed ISR, eligible members.

@@ -7,8 +7,6 @@ use crate::record_batch::crc32c;
 use bytes::{Buf, BufMut, Bytes};
 use std::{fmt, time::Duration};
 
-/// The tag of the request field that holds a [`MetadataCheckpoint`].
-const CHECKPOINT_TAG: i32 = 20_001;
 /// The tag of the response field that holds the heartbeat age.
 const HEARTBEAT_AGE_TAG: i32 = 20_000;
 
@@ -44,6 +42,9 @@ pub struct MetadataCheckpoint {
 }
 
 impl MetadataCheckpoint {
+    /// The tag of the field that holds a checkpoint: in a registration, and in both directions of AlterPartition.
+    pub const TAG: i32 = 20_001;
+
     /// Encodes the checkpoint for both the file and the wire: a CRC-32C, then the fields. Later versions may append
     /// fields.
     pub fn encode(&self) -> Bytes {
@@ -76,12 +77,12 @@ impl MetadataCheckpoint {
 
     /// Adds the checkpoint to a registration request as a tagged field.
     pub fn add_to(&self, request: &mut BrokerRegistrationRequest) {
-        request.unknown_tagged_fields.insert(CHECKPOINT_TAG, self.encode());
+        request.unknown_tagged_fields.insert(Self::TAG, self.encode());
     }
 
     /// Extracts the checkpoint from a registration request. Returns `None` if it is absent or corrupt.
     pub fn from_request(request: &BrokerRegistrationRequest) -> Option<Self> {
-        Self::decode(request.unknown_tagged_fields.get(&CHECKPOINT_TAG)?)
+        Self::decode(request.unknown_tagged_fields.get(&Self::TAG)?)
     }
 }
 

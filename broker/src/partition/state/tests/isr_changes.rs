@@ -65,15 +65,6 @@ fn rejected_follower_is_neither_proposed_nor_awaited_until_metadata_has_rejectio
 }
 
 #[test]
-fn leader_proposes_its_isr_again_until_metadata_has_it() {
-    let repeated = alone_in_isr().fetched(2, 0).committed(6).tick();
-    assert!(progress(&repeated).is_in_flight());
-    let confirmed = repeated.committed(6);
-    assert!(!progress(&confirmed).is_in_flight());
-    assert!(!progress(&confirmed.metadata(1, 1, 6, &[1, 2]).tick()).is_in_flight());
-}
-
-#[test]
 fn leader_steps_down_when_restored_quorum_elects_in_lower_partition_epoch() {
     assert!(!alone_in_isr().fetched(2, 0).committed(9).metadata(2, 2, 6, &[2]).state.is_leader());
 }
