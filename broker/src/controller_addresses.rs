@@ -74,8 +74,9 @@ impl ControllerAddresses {
         if response.cluster_id.as_str() != self.cluster_id {
             return self.configured.iter().any(|it| it == address);
         }
-        let Some(theirs) = quorum_id(response) else { return false };
         let has_leader = BrokerId::from_wire(response.controller_id.0).is_some();
+        // Only an earlier build, during a rolling upgrade, names a leader and no quorum. It compares histories.
+        let Some(theirs) = quorum_id(response) else { return has_leader };
         let own = if has_leader { Some(self.quorum_id.get_or_init(|| theirs)) } else { self.quorum_id.get() };
         let Some(own) = own.copied() else { return false };
         if own != theirs && self.report_at_ms.load(Ordering::Relaxed) <= time::now().as_millis() {
@@ -211,9 +212,10 @@ mod tests {
             let response = protocol::internal::with_quorum_id(response("ours", leader, voters), quorum.map(TermId));
             addresses.learn(Some(BrokerId(1)), "c:1", &response)
         };
-        assert!(!learn(Some(8), -1, &[1]) && !learn(None, 1, &[1]));
+        assert!(!learn(Some(8), -1, &[1]) && !learn(None, -1, &[1]));
         assert!(learn(Some(7), 2, &[1, 2]) && learn(Some(7), -1, &[1, 2]));
-        assert!(!learn(Some(8), 1, &[1]) && !learn(None, 1, &[1]));
+        assert!(!learn(Some(8), 1, &[1]) && !learn(None, -1, &[1]));
+        assert!(learn(None, 1, &[1, 2]), "the leader runs an earlier build");
         assert_eq!(ids(&addresses), [1, 2]);
     }
 

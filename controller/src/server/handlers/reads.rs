@@ -65,7 +65,9 @@ pub(super) fn describe_cluster(
     }
     let members = handlers.raft.members();
     let leadership = handlers.raft.leadership().current();
-    let leader = leadership.leader.unwrap_or(BrokerId::NONE);
+    // Brokers take a response with a leader and no quorum id for that of an earlier build, and trust it.
+    let quorum_id = handlers.raft.quorum_id();
+    let leader = quorum_id.and(leadership.leader).unwrap_or(BrokerId::NONE);
     // A leader that has removed itself is listed until it has handed over.
     let listed = members.nodes.iter().filter(|(id, member)| member.is_voter || **id == leader);
     let controllers = listed.filter_map(|(id, member)| {
@@ -74,7 +76,7 @@ pub(super) fn describe_cluster(
         let controller = DescribeClusterBroker::default().with_broker_id((*id).into()).with_host(host);
         Some(controller.with_port(port.parse().ok()?))
     });
-    with_quorum_id(with_leader_term(response, leadership.term), handlers.raft.quorum_id())
+    with_quorum_id(with_leader_term(response, leadership.term), quorum_id)
         .with_endpoint_type(CONTROLLERS)
         .with_cluster_id(StrBytes::from_string(handlers.quorum.cluster_id.clone()))
         .with_controller_id(leader.into())
