@@ -276,6 +276,10 @@ def test_standalone_controller_with_new_disk_is_ignored_as_second_quorum(nodes):
     for node in 2, 3:
         nodes.launch(node, "--no-initial-controllers", **{"controller.quorum.auto.join.enable": "true"})
     nodes.await_voters(1, 2, 3)
+    nodes.stop(1)
+    nodes.launch(1, "--standalone", bootstrap=[1])
+    nodes.await_log(1, "gregor quorum remove 1")
+
     nodes.stop(1, 2, 3)
     nodes.launch(1, "--standalone", bootstrap=[1])
     nodes.await_voters(1)

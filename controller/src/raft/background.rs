@@ -20,6 +20,9 @@ use std::{error::Error, time::Duration};
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between warnings that the controller is not yet a voter.
 pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a standalone controller listens before it founds a quorum. It may be a voter that was formatted again, and
+/// its own only bootstrap server. A running quorum calls a missing voter about twice in this time.
+const CALLER_WAIT: Duration = Duration::from_secs(1);
 /// The pause after another controller has refused this one. Each attempt adds a line to that controller's log.
 pub(super) const REFUSAL_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -85,6 +88,7 @@ impl Raft {
     async fn discover(&self) -> Result<Option<RaftProgress>, BackgroundError> {
         let (mut others, mut warned_at) = (SortedMap::new(), time::now());
         let (mut is_stored, mut was_refused) = (false, false);
+        let started_at = time::now();
         loop {
             let (all_responded, refusal) = self.poll_others(&mut others).await;
             // A controller that has refused this one and is now restarting may still have a quorum.
@@ -100,6 +104,11 @@ impl Raft {
             let obstacle = match admission::admit(&own, &others) {
                 AdmissionDecision::Found if was_refused && own.may_found_alone() => {
                     "a bootstrap server that has refused it does not respond, and may have a quorum already".to_owned()
+                }
+                AdmissionDecision::Found
+                    if own.is_dynamic() && own.may_found_alone() && started_at.elapsed() < CALLER_WAIT =>
+                {
+                    "a running quorum may yet call it".to_owned()
                 }
                 AdmissionDecision::Found => return Ok(None),
                 AdmissionDecision::CatchUp(floor) => {

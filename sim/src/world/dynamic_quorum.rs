@@ -36,6 +36,11 @@ impl DynamicQuorum {
         wanted.into_iter().filter(|(_, votes)| !votes).map(|(id, _)| id).collect()
     }
 
+    /// Returns whether the operator has an instruction for a controller, which it applies to any disk of that node.
+    pub(super) fn is_managed(&self, id: i32) -> bool {
+        self.wanted.as_ref().is_some_and(|wanted| wanted.borrow().contains_key(&BrokerId(id)))
+    }
+
     pub(super) fn has_removed_voter(&self) -> bool {
         !self.removed().is_empty()
     }
@@ -102,6 +107,9 @@ impl SimCluster {
 
     /// Tells the operator whether a controller should vote, and starts the operator if necessary.
     pub fn want_vote(&mut self, id: i32, votes: bool) {
+        if self.is_standalone(id) {
+            self.return_own_disks();
+        }
         let controllers: Vec<_> =
             self.voters().into_iter().map(|id| format!("{}:{CONTROLLER_PORT}", node_address(id))).collect();
         let wanted = self.dynamic_quorum.wanted.get_or_insert_with(|| {

@@ -7,13 +7,16 @@ use runtime::simulation::disk::SimDisk;
 
 impl SimCluster {
     /// Restarts a controller on an empty disk that it formats with `--standalone`, with itself as its only bootstrap
-    /// server, as in the file that Kafka ships. It founds a second quorum.
+    /// server, as in the file that Kafka ships. It founds a second quorum, unless a dynamic one calls it in time.
     ///
     /// # Errors
     /// The node is no running dedicated controller, or some node could not tell the two quorums apart.
     pub fn format_standalone(&mut self, id: i32) -> Result<(), &'static str> {
         if !self.nodes().into_iter().all(|id| !self.hosts[&id].running || self.knows_quorum(id)) {
             return Err("a node has not recorded its quorum yet");
+        }
+        if self.dynamic_quorum.is_managed(id) {
+            return Err("the operator could make a voter of the temporary disk");
         }
         self.check_stand_ins(&[id])?;
         self.crash(id, false);
