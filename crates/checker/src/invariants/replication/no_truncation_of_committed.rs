@@ -62,6 +62,11 @@ impl Check for NoTruncationOfCommitted {
         };
         // A truncation into a gap ends the log with the last batch that compaction has left.
         let removed = replica.log.between(to, Offset(i64::MAX)).iter();
+        // A corrupt batch is no copy, and its leader epoch may be unknown.
+        let removed = removed.filter(|batch| {
+            !ledger.is_corrupt_at(observed.broker, *partition, batch.base_offset)
+                || !is_ineligible(ledger, observed.broker, *partition)
+        });
         for batch in removed.skip_while(|batch| ledger.is_compacted_away(*partition, batch)) {
             let kept = committed.log.at(batch.base_offset);
             if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)

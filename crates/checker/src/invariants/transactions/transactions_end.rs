@@ -26,14 +26,15 @@ struct TransactionsEnd {
     healthy_since: Option<u64>,
 }
 
-/// Returns whether the next step of a transaction needs a partition that stays under its minimum ISR, because its
-/// followers cannot get past a batch of which the leader has the last copy, and that copy is corrupt.
+/// Returns whether the next step of a transaction needs a partition that accepts no writes, because its leader has
+/// the last copy of a batch and that copy is corrupt: the followers cannot get past it, or the log is read-only.
 fn waits_for_corrupt_leader(ledger: &Ledger, id: &str) -> bool {
     let decided = ledger.transactions.get(id).filter(|stored| stored.state.prepared().is_some());
     let partitions = decided.into_iter().flat_map(|stored| ledger.partitions_of(stored));
     partitions.chain(ledger.transaction_partition(id)).any(|tp| {
         let is_under_min_isr = ledger.image.partition(tp).is_some_and(|it| it.isr.len() < ledger.effective_min_isr(tp));
-        is_under_min_isr && ledger.has_permanent_loss(tp)
+        let leader = ledger.image.partition(tp).and_then(|state| ledger.replica(state.leader?, tp));
+        (is_under_min_isr || leader.is_some_and(|leader| !leader.damaged.is_empty())) && ledger.has_permanent_loss(tp)
     })
 }
 
