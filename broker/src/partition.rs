@@ -94,6 +94,8 @@ struct Replica {
     unfrozen: Arc<Notify>,
     /// The number of moves that are copying the log. It is not compacted meanwhile.
     compaction_pauses: usize,
+    /// When another replica last read batches to rebuild its log.
+    copied_at: Option<time::Instant>,
     /// The number of segment removals that are not yet durable. The log rejects appends until they are.
     pending_syncs: usize,
     /// Whether a flush triggered by an append is running.
@@ -510,6 +512,7 @@ impl Replica {
             is_frozen: false,
             unfrozen: Arc::default(),
             compaction_pauses: 0,
+            copied_at: None,
             pending_syncs: 0,
             is_flushing: false,
             flush_ended: Arc::default(),

@@ -23,6 +23,9 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     };
     let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
+        if !request.offsets.is_empty() {
+            replica.unless_stalled(|| replica.on_copied());
+        }
         context.respond(&replica.read_for_copy(request.offsets).await.unwrap_or_else(failed))
     }))
 }

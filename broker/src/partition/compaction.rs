@@ -8,16 +8,22 @@
 //! ([`protocol::internal::CompactionState`]), and starts again. Two rules let a copy finish:
 //!
 //! - A log is not compacted while it moves or is repaired (`LogManager.abortAndPauseCleaning`).
-//! - Tombstones and markers do not expire while a replica is outside the ISR. Kafka has no such rule.
+//! - Tombstones and markers do not expire while a replica is outside the ISR, or rebuilds its log from this one.
+//!   Kafka has no such rule.
 
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::ids::Offset;
+use runtime::time;
 use std::sync::Arc;
+use std::time::Duration;
 use storage::{
     CleanError, CleanableRange, CleanedSegment, CleanerConfig, DeletedFiles, LogCompaction, LogError, SyncTask,
 };
+
+/// For how long after its last read another replica counts as copying the log.
+const COPY_IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A guard that keeps the cleaner away from a log until it is dropped.
 pub struct CompactionPause(Arc<Partition>);
@@ -43,6 +49,11 @@ impl Partition {
         replica.compaction_pauses += 1;
         replica.log.cancel_compaction();
         CompactionPause(self.clone())
+    }
+
+    /// Records that another replica rebuilds its log from this one. It may be in the ISR meanwhile.
+    pub fn on_copied(&self) {
+        self.replica.lock().copied_at = Some(time::now());
     }
 
     /// Makes the whole log dirty again.
@@ -91,7 +102,8 @@ impl Partition {
         // The members of the ISR have all records below the high watermark.
         let image = self.context.image.get();
         let is_any_behind = image.partition(self.id).is_none_or(|state| state.isr.len() < state.replicas.len());
-        if is_any_behind && !runtime::buggify!("expiry-without-absent-replica") {
+        let is_copied = replica.copied_at.is_some_and(|at| at.elapsed() < COPY_IDLE_MAX);
+        if is_copied || is_any_behind && !runtime::buggify!("expiry-without-absent-replica") {
             compaction.suspend_expiry();
         }
         Some(compaction)

@@ -38,12 +38,12 @@ impl Partition {
         // yet.
         let epoch_start = replica.state.follower_progress().map_or(Offset::ZERO, |progress| progress.epoch_start());
         let is_committed = offset <= replica.state.high_watermark().max(epoch_start);
-        Ok(if is_committed { replica.log.producers().below(offset) } else { ProducerState::new(offset) })
+        Ok(if is_committed { replica.log.producers_below(offset) } else { ProducerState::new(offset) })
     }
 
     /// Returns this replica's producer state as of `offset`, which must not exceed the log start offset.
     pub fn producers_below(&self, offset: Offset) -> ProducerState {
-        self.replica.lock().log.producers().below(offset)
+        self.replica.lock().log.producers_below(offset)
     }
 
     /// Returns whether the log is empty, has no producer state, and has not been seeded since its last truncation.

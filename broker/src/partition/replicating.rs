@@ -273,7 +273,7 @@ impl Partition {
             // batches. After an unclean election that is unsafe: the leader may have had other batches at these
             // offsets.
             Truncation::RestartAt(offset) if offset <= high_watermark && !self.may_be_last_copy(&replica) => {
-                let producers = replica.log.producers().below(offset);
+                let producers = replica.log.producers_below(offset);
                 replica.log.truncate_fully_with_producers(producers)
             }
             Truncation::RestartAt(offset) => replica.log.truncate_fully_and_start_at(offset),

@@ -271,6 +271,7 @@ impl ReplicaManager {
             is_in_place,
             position: CopyPosition::default(),
             peers: None,
+            asked_for: None,
         };
         copy.converge().await?;
         if !is_in_place {

@@ -497,6 +497,15 @@ impl ProducerState {
         state
     }
 
+    /// Forgets which transactions are open. A producer's next transactional batch opens its transaction again.
+    pub(crate) fn forget_open_transactions(&mut self) {
+        for (_, producer_id) in std::mem::take(&mut self.ongoing) {
+            if let Some(entry) = self.producers.get_mut(&producer_id) {
+                entry.transaction_first_offset = None;
+            }
+        }
+    }
+
     /// Advances the end offset over a range that has no batches.
     pub fn advance_to(&mut self, end_offset: Offset) {
         self.end_offset = self.end_offset.max(end_offset);

@@ -30,6 +30,8 @@ pub(super) struct FutureLog<'a> {
     pub is_in_place: bool,
     pub position: CopyPosition,
     pub peers: Option<Peers>,
+    /// The offset of the hole for which the other replicas were last asked again.
+    pub asked_for: Option<Offset>,
 }
 
 impl FutureLog<'_> {
@@ -100,10 +102,16 @@ impl FutureLog<'_> {
             self.peers.insert(Peers::default()).refresh(self.manager, tp).await;
         }
         let sources = self.sources(&own.log, repair);
-        let accepts_loss = repair.accepts_loss && self.peers.as_ref().is_some_and(|peers| peers.is_complete);
+        let has_all_sources = repair.outdated_by.is_none() && self.peers.as_ref().is_some_and(|it| it.is_complete);
+        let accepts_loss = repair.accepts_loss && has_all_sources;
         let (from, plan) = (self.position.offset, CopyPlan { sources: &sources, offsets, accepts_loss });
         let (source, to) = match plan.next_step(self.position) {
             Step::Copy(source, to) => (source, to),
+            // A replica may have started since the copy began.
+            Step::Skip(_) if self.asked_for != Some(from) => {
+                (self.asked_for, self.peers) = (Some(from), None);
+                return Ok(None);
+            }
             Step::Skip(to) => return self.give_up(to).await.map(|()| None),
             Step::Restart => return Err(MoveError::Changed),
             Step::Wait => return Ok(Some(RepairStatus::NoIntactCopy)),

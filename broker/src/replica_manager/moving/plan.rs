@@ -57,7 +57,8 @@ impl Source {
 }
 
 /// Returns the offset below which two logs have the same history: they are equal up to any offset at which they have
-/// the same leader epoch (KIP-101).
+/// the same leader epoch (KIP-101). If compaction has left `one` only later epochs, nothing before them diverges, as
+/// for a fetch (`LeaderEpochFileCache.endOffsetFor`).
 #[instrumentation::mutate]
 fn common_end(one: &LogDescription, other: &LogDescription) -> Offset {
     let end_of = |log: &LogDescription, epoch| {
@@ -65,7 +66,9 @@ fn common_end(one: &LogDescription, other: &LogDescription) -> Offset {
         Some(log.epochs.get(at + 1).map_or(log.offsets.end, |(_, start)| *start))
     };
     let mut common = one.epochs.iter().rev().filter_map(|(epoch, _)| end_of(one, *epoch).zip(end_of(other, *epoch)));
-    common.next().map_or(Offset::ZERO, |(one, other)| one.min(other))
+    let later = one.epochs.first().filter(|(first, _)| other.epochs.last().is_some_and(|(last, _)| last < first));
+    let compacted = later.map_or(Offset::ZERO, |(_, start)| one.compaction.compacted_below.min(*start));
+    common.next().map_or(compacted.min(other.offsets.end), |(one, other)| one.min(other))
 }
 
 /// How far a future log is.

@@ -15,6 +15,7 @@ use crate::{
     leader_epochs::LeaderEpochs,
     markers::Marker,
     offset_index::OffsetIndex,
+    producer_state::ProducerState,
     recovery,
     scanner::{BatchConstraints, Found, SegmentFacts, SegmentScanner},
     segment::Damage,
@@ -157,6 +158,16 @@ impl Log {
     /// `ReadOnly` if they are not.
     pub fn check_not_read_only(&self) -> Result<(), LogError> {
         if self.is_read_only { Err(LogError::ReadOnly { directory: self.directory.clone() }) } else { Ok(()) }
+    }
+
+    /// Returns the producer state for a log that starts at `offset`. A read-only log passes on no open transaction: its
+    /// marker may be in damage below `offset`, and the other log's last stable offset would then never advance.
+    pub fn producers_below(&self, offset: Offset) -> ProducerState {
+        let mut producers = self.producers.below(offset);
+        if self.is_read_only {
+            producers.forget_open_transactions();
+        }
+        producers
     }
 
     /// Makes the log read-only, and the next start verify all of it.

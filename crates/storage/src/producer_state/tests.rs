@@ -332,6 +332,15 @@ fn open_transaction_is_reported_for_its_epoch_and_kept_below_offset() {
 }
 
 #[test]
+fn forgotten_transaction_opens_again_with_its_next_batch() {
+    let mut state = open_in(5);
+    state.forget_open_transactions();
+    assert_eq!(state.last_stable_offset(Offset(3)), Offset(3));
+    state.apply(&transactional(batch((1, 5), 2, 2, 3)), None);
+    assert_eq!(state.last_stable_offset(Offset(5)), Offset(3));
+}
+
+#[test]
 fn snapshot_keeps_transaction_whose_marker_is_not_replicated() {
     let mut state = open_in(5);
     state.apply(&marker((1, 5), 3), COMMITTED);

@@ -194,3 +194,18 @@ fn peer_supplies_nothing_when_it_compacted_against_records_that_unclean_election
     let supplied = |unclean| Source::peer(BrokerId(1), &peer, &own, Some(LeaderEpoch(unclean))).end_from(Offset(0));
     assert_eq!((supplied(1), supplied(2)), (Some(Offset(1)), None));
 }
+
+#[test]
+fn peer_supplies_leader_epochs_that_it_has_compacted_away() {
+    let own = Log { slots: [Intact, Absent, Absent], ..Log::default() }.describe();
+    let supplied = |compacted_below| {
+        let peer = LogDescription {
+            offsets: Offset(0)..Offset(3),
+            epochs: vec![(LeaderEpoch(1), Offset(2))],
+            compaction: CompactionState { compacted_below, ..CompactionState::default() },
+            ..LogDescription::default()
+        };
+        Source::peer(BrokerId(1), &peer, &own, None).end_from(Offset(0))
+    };
+    assert_eq!((supplied(Offset(2)), supplied(Offset(0))), (Some(Offset(1)), None));
+}
