@@ -153,7 +153,7 @@ impl Partition {
             )
         };
         let CopyStart { truncations, log_end_offset, leader_epoch } = start;
-        let directory = copy.directory().to_owned();
+        let directory = copy.final_name().to_owned();
         self.copy_to_stray(copy, from, start).await?;
         reachable!("follower quarantined records before truncation");
         tracing::warn!(

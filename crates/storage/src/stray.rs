@@ -34,7 +34,7 @@ impl StrayCopy {
     }
 
     /// Returns the name of the complete copy's directory.
-    pub fn directory(&self) -> &str {
+    pub fn final_name(&self) -> &str {
         &self.final_name
     }
 

@@ -250,6 +250,27 @@ fn tombstone_expires_only_when_all_replicas_are_in_sync() {
     });
 }
 
+#[test]
+fn tombstone_stays_while_another_replica_rebuilds_from_this_log() {
+    for is_copied in [false, true] {
+        run(move || async move {
+            let (mut fixture, partition) = compacted(1).await;
+            fixture.publish(&[set("delete.retention.ms", "1"), with_replicas(leader_change(1, Some(1), &[1]), &[1])]);
+            fixture.await_leader(1).await;
+            append_batch(&partition, keyed_batch(9, None));
+            if is_copied {
+                partition.on_copied();
+            }
+            for _ in 0..3 {
+                (0..30).for_each(|at| append_keyed(&partition, at % 4));
+                fixture.partitions().compact_due_logs().await;
+                time::sleep(Duration::from_secs(1)).await;
+            }
+            assert_eq!(has_record(&partition, 60).await, is_copied);
+        });
+    }
+}
+
 /// Answers a follower's fetch with one record at `offset`, and returns the resulting log end offset.
 async fn receive(partition: &Arc<Partition>, offset: i64, compaction: CompactionState) -> i64 {
     let position = partition.follower_position(partition.status().leader_epoch).unwrap();

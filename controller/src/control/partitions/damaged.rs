@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn damaged_leader_hands_over_in_assignment_order_and_stays_in_isr() {
-        let mut fixture = Fixture::new(&[1, 2, 3]);
+        let mut fixture = Fixture::with_brokers(&[], 3);
         fixture.topic("orders", &[&[1, 2, 3]], &[]);
         let (tp, _) = fixture.image.partitions().next().unwrap();
         let leaders = [2, 1, 1, 2, 3].map(|damaged| {
