@@ -112,7 +112,7 @@ async fn await_all(
             checkpoints.iter().any(|(directory, file)| *directory == partition.directory() && covers(file));
         if !is_stored {
             // The log may have moved to another directory meanwhile.
-            is_stored = covers(&services.partitions.checkpoint_log_starts(partition.directory()).await);
+            is_stored = covers(&Box::pin(services.partitions.checkpoint_log_starts(partition.directory())).await);
         }
         let waited = match is_stored {
             true => deletion.wait_for_replicas(deadline).await,

@@ -219,20 +219,17 @@ impl Partition {
         let follower = if let FetchOrigin::Follower(fetch) = reader { Some(fetch.follower) } else { None };
         let load = follower.and_then(|follower| replica.take_prefetch(follower));
         let last_stable_offset = replica.fetchable_stable_offset();
-        let plan = {
-            let Replica { state, log, .. } = &*replica;
-            let epoch_end = |requested| {
-                let end = epoch_end(log, requested);
-                mutated!("no-epoch-in-divergence", end, end.map(|end| EpochEnd { leader_epoch: requested, ..end }))
-            };
-            state.plan_fetch(position, reader, last_stable_offset, epoch_end, &self.brokers())
+        let epoch_end = |requested| {
+            let end = epoch_end(&replica.log, requested);
+            mutated!("no-epoch-in-divergence", end, end.map(|end| EpochEnd { leader_epoch: requested, ..end }))
         };
+        let plan = replica.state.plan_fetch(position, reader, last_stable_offset, epoch_end, &self.brokers());
         let plan = plan.inspect_err(|rejection| self.emit_out_of_range(&replica, rejection, reader))?;
         let (max_offset, diverging) = match plan {
             FetchPlan::Read { max_offset } => (max_offset, None),
             FetchPlan::Diverges(end) => (position.fetch_offset, Some(end)),
         };
-        sometimes!(diverging.is_some() && matches!(reader, FetchOrigin::Follower(_)), "a follower's fetch diverges");
+        sometimes!(diverging.is_some() && follower.is_some(), "a follower's fetch diverges");
         let (mut found, mut uncached_bytes) = (LocatedRecords::default(), None);
         if position.fetch_offset < max_offset
             && load != Some(FollowerPrefetch::Running)
@@ -265,9 +262,7 @@ impl Partition {
             aborted_transactions: found.aborted_transactions,
             diverging,
             preferred_read_replica: None,
-            compaction: follower
-                .map(|_| replica.log.compaction_state())
-                .filter(|it| it.compacted_below > position.fetch_offset),
+            compaction: follower.and_then(|_| replica.compaction_from(position.fetch_offset)),
             high_watermark: replica.state.high_watermark(),
             last_stable_offset,
             log_start_offset: replica.state.log_start_offset(),
@@ -531,6 +526,11 @@ impl Partition {
 }
 
 impl Replica {
+    /// Returns what compaction has removed, unless all of that is below `offset`.
+    fn compaction_from(&self, offset: Offset) -> Option<CompactionState> {
+        Some(self.log.compaction_state()).filter(|state| state.compacted_below > offset)
+    }
+
     /// Returns the last stable offset for a fetch.
     pub(super) fn fetchable_stable_offset(&self) -> Offset {
         let high_watermark = self.state.high_watermark();

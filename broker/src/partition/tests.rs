@@ -265,16 +265,18 @@ fn delayed_produce_leaves_purgatory_when_dropped_or_timed_out() {
 }
 
 #[test]
-fn new_leader_serves_only_after_epoch_is_durable() {
+fn new_leader_checkpoints_its_epoch_only_after_first_append() {
     run(|| async {
         let fixture = Fixture::new(1).await;
         let election = fixture.elect(3, 0, &[1]);
         let rejected = fixture.append(Acks::Leader).map(|_| ()).map_err(|error| error.error_code());
         assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
         election.finish().await;
-        let durable = fixture.sim_disk.durable("orders-0/leader-epoch-checkpoint").expect("the epoch is durable");
-        assert_eq!(String::from_utf8(durable).unwrap(), "0\n1\n3 0\n");
+        let durable = || fixture.sim_disk.durable("orders-0/leader-epoch-checkpoint");
+        assert_eq!(durable(), None);
         assert_eq!(fixture.append(Acks::Leader).unwrap().leader_epoch, LeaderEpoch(3));
+        time::sleep(Duration::from_secs(1)).await;
+        assert!(durable().unwrap().ends_with(b"\n3 0\n"));
     });
 }
 

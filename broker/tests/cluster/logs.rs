@@ -238,7 +238,7 @@ fn former_leader_forgets_uncommitted_batch_when_its_log_ends_at_new_leaders_log_
 }
 
 #[test]
-fn replica_is_quarantined_and_rebuilt_when_durable_records_are_corrupt() {
+fn replica_is_rebuilt_when_durable_records_are_corrupt() {
     run(25, || async {
         let mut cluster = Cluster::start(3);
         let connection = cluster.connect_when_ready().await;
@@ -251,11 +251,8 @@ fn replica_is_quarantined_and_rebuilt_when_durable_records_are_corrupt() {
                 assert_eq!(produce(&to_leader, "orders", 0, batch(&[&value]), -1).await.error_code, 0);
             }
         };
-        // A segment holds three batches. The recovery point is checkpointed inside the second segment, which then
-        // rolls.
+        // A segment holds three batches. The recovery point is checkpointed inside the second segment.
         fill(5).await;
-        time::sleep(Duration::from_secs(62)).await;
-        fill(2).await;
         time::sleep(Duration::from_secs(2)).await;
         let follower = first % 3 + 1;
         cluster.power_off(follower);
@@ -266,15 +263,15 @@ fn replica_is_quarantined_and_rebuilt_when_durable_records_are_corrupt() {
             cluster.files(follower)
         );
         cluster.boot(follower);
-        eventually("a quarantined log", async || {
-            cluster.files(follower).iter().any(|path| path.starts_with("orders-0.") && path.contains("-stray/"))
+        eventually("the replacement of the log", async || {
+            cluster.files(follower).iter().any(|path| path.starts_with("orders-0.") && path.contains("-delete/"))
         })
         .await;
         eventually("a full ISR", async || {
             metadata(&to_leader, &["orders"]).await.topics[0].partitions[0].isr_nodes.len() == 3
         })
         .await;
-        assert!(cluster.files(follower).contains(&"orders-0/00000000000000000006.log".to_owned()));
+        assert!(!cluster.files(follower).iter().any(|path| path.contains("-stray/") || path.contains("-future/")));
     });
 }
 

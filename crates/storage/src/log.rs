@@ -386,7 +386,9 @@ impl Log {
     /// checkpoint did not have. Either the checkpoint was not flushed yet, or the batch's epoch is corrupt. Only a
     /// leader's log can tell. Returns `None` once the end of the log has changed, or the replica has led.
     pub fn unconfirmed_batch(&self) -> Option<BatchHeader> {
-        self.unconfirmed_batch.filter(|batch| batch.base_offset >= self.log_start_offset)
+        self.unconfirmed_batch.filter(|batch| {
+            runtime::mutated!("corrupt-epoch-is-trusted", batch.base_offset >= self.log_start_offset, false)
+        })
     }
 
     /// Records that the leader's log does not contradict [`Self::unconfirmed_batch`].

@@ -242,7 +242,7 @@ pub const ALL: &[Mutant] = &[
     Mutant {
         name: "deletion-aborts-move",
         source: "KIP-113",
-        about: "a move between log directories is given up when a deletion overtakes the copy",
+        about: "a move between log directories never ends once a deletion overtakes the copy",
         expected: &["moves_complete_unnoticed"],
         seeds_max: 400,
     },

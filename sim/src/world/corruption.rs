@@ -306,12 +306,15 @@ mod tests {
     }
 
     #[test]
-    fn changed_offsets_lists_every_batch_in_overwritten_range() {
+    fn changed_offsets_lists_changed_batches_and_those_behind_destroyed_length() {
         let segment = [batch(0, 1), batch(1, 2), batch(2, 3), batch(3, 4)].concat();
         let mut corrupted = segment.clone();
         let size = segment.len() / 4;
-        corrupted[size + 9..3 * size - 9].fill(0);
+        corrupted[2 * size - 9] ^= 1;
+        corrupted[2 * size + 9] ^= 1;
         assert_eq!(changed_offsets(&segment, &corrupted).collect::<Vec<_>>(), [1, 2].map(Offset));
+        corrupted[2 * size + 9] ^= 2;
+        assert_eq!(changed_offsets(&segment, &corrupted).collect::<Vec<_>>(), [1, 2, 3].map(Offset));
         assert_eq!(changed_offsets(&segment, &segment).count(), 0);
     }
 

@@ -161,23 +161,23 @@ fn move_fails_for_unknown_directory_unknown_replica_or_offline_directory() {
 }
 
 #[test]
-fn move_stops_and_reports_corruption_when_batch_fails_check() {
+fn move_waits_at_damage_and_keeps_old_log_when_operator_accepts_loss() {
     run(|| async {
         let (mut fixture, partition) = two_directories().await;
-        // Append enough batches that the first no longer counts as recently written. The CRC does not cover the leader
-        // epoch, bytes 12 to 16 of a batch, so only the read check detects the flip.
-        for _ in 0..200 {
-            append(&partition);
-        }
+        (0..3).for_each(|_| append(&partition));
+        // The CRC does not cover the leader epoch, bytes 12 to 16 of a batch.
         let flip = simulated::FileCorruption::FlipBit { position: 15, bit: 6 };
         assert!(fixture.disk.corrupt("orders-0/00000000000000000000.log", flip));
         publish_assignments(&mut fixture);
         fixture.partitions().start_move(partition.clone(), 1);
         settle().await;
-        assert!(fixture.partitions().future_replicas(1).is_empty());
-        assert_eq!(partition.directory(), 0);
-        let assigned = fixture.channels.as_mut().expect("the broker is started").assignments.try_recv();
-        assert!(assigned.is_ok_and(|assigned| assigned.directory == protocol::ids::DirectoryId::LOST));
+        assert!(partition.is_damaged() && partition.directory() == 0);
+        partition.accept_data_loss().unwrap();
+        time::sleep(Duration::from_secs(3)).await;
+        publish_assignments(&mut fixture);
+        settle().await;
+        assert!(!partition.is_damaged() && partition.directory() == 1);
+        assert!(fixture.directories().iter().any(|name| name.ends_with("-stray")));
     });
 }
 

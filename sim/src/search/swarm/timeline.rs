@@ -231,7 +231,7 @@ fn restrict_for_restore(scenario: &mut Scenario) {
             let left = TimeSpan(end.0 - step.at.unwrap_or_default().0);
             step.duration = Some(step.duration.map_or(left, |duration| duration.min(left)));
         } else if step.at < Some(quiet_end) {
-            step.at = Some(TimeSpan(quiet_end.0 + step.at.unwrap_or_default().0 / 4));
+            step.at = Some(TimeSpan::millis(millis(quiet_end) + millis(step.at.unwrap_or_default()) / 4));
         }
         step.when.is_none()
             && step.every.is_none()

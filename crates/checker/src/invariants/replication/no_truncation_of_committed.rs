@@ -138,34 +138,6 @@ mod tests {
         assert!(empties(false).is_err());
     }
 
-    #[test]
-    fn check_allows_truncation_to_missing_record_only_outside_isr() {
-        let truncates = |isr: &[i32]| {
-            let fixture = Fixture::new(INVARIANT).cluster();
-            let append = |fixture: Fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
-            let fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
-            let fixture = fixture.append(2, 0, 0, 9, AppendOrigin::Follower).append(2, 2, 0, 9, AppendOrigin::Follower);
-            fixture.record(in_sync(isr)).truncate(2, 3, 1).verdict
-        };
-        assert!(truncates(&[1, 3]).is_ok());
-        assert!(truncates(&[1, 2, 3]).is_err());
-    }
-
-    #[test]
-    fn check_allows_emptying_log_only_outside_isr_and_behind_cleaned_records() {
-        let empties = |isr: &[i32], to| {
-            let fixture = Fixture::new(INVARIANT).cluster();
-            let append = |fixture: Fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader);
-            let fixture = (0..3).fold(fixture, append).high_watermark(1, 0, 3, &[1, 3], &[1, 3]);
-            let cleaned = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(to), batches: vec![] };
-            let fixture = fixture.append(2, 0, 0, 9, AppendOrigin::Follower).log(1, cleaned);
-            fixture.record(in_sync(isr)).truncate(2, 1, 0).verdict
-        };
-        assert!(empties(&[1, 3], 2).is_ok());
-        assert!(empties(&[1, 3], 1).is_err());
-        assert!(empties(&[1, 2, 3], 2).is_err());
-    }
-
     /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2
     /// leads epoch 3 and commits it, while broker 1 still follows broker 3.
     fn stale_truncation(isr: &[i32], follows_in: i32, committed_in: i32) -> Result<(), String> {

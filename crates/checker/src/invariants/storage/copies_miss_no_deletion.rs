@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn check_allows_future_replica_to_skip_tombstone_only_if_its_source_lost_it_and_has_the_value() {
+    fn check_fails_when_future_replica_skips_tombstone_even_if_its_source_lost_it() {
         let copies = |source: &[i64], lost_below| {
             let mut fixture =
                 source.iter().fold(expired_tombstone(true), |it, at| it.append(2, *at, 0, 7, AppendOrigin::Follower));
@@ -236,8 +236,7 @@ mod tests {
             };
             [0, 2].into_iter().fold(fixture, copy).verdict.is_ok()
         };
-        assert!(copies(&[0], 2));
-        assert!(!copies(&[0], 0) && !copies(&[2], 2));
+        assert!(!copies(&[0], 2) && !copies(&[0], 0) && !copies(&[2], 2));
     }
 
     #[test]
