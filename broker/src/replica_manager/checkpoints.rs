@@ -33,6 +33,8 @@ const FIRST_RETENTION_MAX: Duration = Duration::from_secs(30);
 /// The interval between checkpoints of recovery points and log start offsets
 /// (`log.flush.offset.checkpoint.interval.ms`).
 const RECOVERY_POINT_INTERVAL: Duration = Duration::from_secs(60);
+/// A second copy of the recovery points, because without them log recovery cannot tell damage from a torn write.
+pub(super) const RECOVERY_POINT_COPY: &str = "recovery-point-offset-checkpoint.copy";
 
 impl ReplicaManager {
     /// Runs periodic flushes, checkpoints and retention until shutdown is requested. A hung disk blocks only its own
@@ -401,6 +403,10 @@ async fn replace(
         }
     }
     if *current != next {
+        // The copy must never be the older one, which could have a recovery point from before a truncation.
+        if name == checkpoint::RECOVERY_POINT {
+            next.write(&directory.disk, RECOVERY_POINT_COPY).await?;
+        }
         next.write(&directory.disk, name).await?;
         *current = next;
     }

@@ -291,7 +291,10 @@ async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<Ope
     };
     let checkpoints = Checkpoints {
         high_watermarks: read(checkpoint::HIGH_WATERMARK)?,
-        recovery_points: read(checkpoint::RECOVERY_POINT)?,
+        recovery_points: match read(checkpoint::RECOVERY_POINT)? {
+            lost if lost == Checkpoint::default() => read(super::checkpoints::RECOVERY_POINT_COPY)?,
+            points => points,
+        },
         log_starts: read(checkpoint::LOG_START)?,
         first_dirty_offsets: read(checkpoint::CLEANER)?,
         ..Checkpoints::default()

@@ -45,6 +45,7 @@ const TABLE: &[(&str, FileKind)] = &[
     ("leader-epoch-checkpoint", CrossCheck),
     ("partition.metadata", FileKind::TopicId),
     ("recovery-point-offset-checkpoint", Checkpoint { may_be_lost: true }),
+    ("recovery-point-offset-checkpoint.copy", Checkpoint { may_be_lost: false }),
     ("replication-offset-checkpoint", Checkpoint { may_be_lost: true }),
     ("log-start-offset-checkpoint", Checkpoint { may_be_lost: false }),
     ("cleaner-offset-checkpoint", Checkpoint { may_be_lost: false }),

@@ -28,7 +28,7 @@ const SINGLE_RECORDS: Traffic =
 /// Whether gregor must verify the records before it sends them. The other targets never do.
 #[derive(Clone, Copy, PartialEq)]
 enum RecordAge {
-    /// The node has appended them within the last minute.
+    /// The node has appended them within the last 30 seconds.
     Recent,
     /// The node has restarted since. Only gregor does that, because Kafka would lose its warm-up.
     Old,
