@@ -34,6 +34,8 @@ pub struct MoveSource {
     pub has_gaps: bool,
     /// The repair that the log needs, if any.
     pub repair: Option<Repair>,
+    /// Whether the log may have records that its copy lacks, so that it is quarantined instead of deleted.
+    pub is_kept: bool,
 }
 
 impl MoveSource {
@@ -69,6 +71,7 @@ impl Replica {
             config: self.log.config().clone(),
             has_gaps: self.log.has_gaps(),
             repair: self.repair,
+            is_kept: self.log.may_hide_records() || self.repair.is_some_and(|repair| repair.accepts_loss),
         })
     }
 
@@ -204,7 +207,7 @@ impl Partition {
     }
 
     fn exchange_directories(&self, replica: &mut LockGuard<'_, Replica>, copy: &Log) -> Option<RetiredLog> {
-        let (name, is_kept) = (self.directory_name(), replica.repair.is_some_and(|repair| repair.accepts_loss));
+        let (name, is_kept) = (self.directory_name(), replica.move_source()?.is_kept);
         let retired =
             if is_kept { directory::stray_name(&name) } else { directory::deleted_name(&name, runtime::rand::uuid()) };
         replica

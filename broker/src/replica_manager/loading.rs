@@ -12,6 +12,7 @@
 //! refuses to start, as Kafka does for any duplicate (`LogManager.loadLog`): a log with a later leader epoch may have
 //! started empty.
 
+use super::checkpoints::RECOVERY_POINT_COPY;
 use super::{Checkpoints, CleanerStatus, FetcherCommand, LogDirectory, Moves, ReplicaManager, ReplicaMap, log_config};
 use crate::event::DirectoryAction;
 use crate::partition::Partition;
@@ -158,17 +159,12 @@ impl ReplicaManager {
         let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), SortedSet::new());
         let mut proof = opened[0].broker_epoch.filter(|_| offline.is_empty());
         for (number, opened) in opened.iter().enumerate() {
-            let is_loaded = match load_logs(&config, &context, number, opened, &mut logs, &mut interrupted).await {
-                Ok(corrupt) => {
-                    corrupt_logs.extend(corrupt);
-                    true
-                }
-                Err(cause) => {
-                    fail_during_load(number, opened, cause, &mut logs);
-                    false
-                }
-            };
-            proof = proof.filter(|epoch| opened.clean && is_loaded && opened.broker_epoch == Some(*epoch));
+            let loaded = load_logs(&config, &context, number, opened, &mut logs, &mut interrupted).await;
+            proof = proof.filter(|epoch| opened.clean && loaded.is_ok() && opened.broker_epoch == Some(*epoch));
+            match loaded {
+                Ok(corrupt) => corrupt_logs.extend(corrupt),
+                Err(cause) => fail_during_load(number, opened, cause, &mut logs),
+            }
         }
         let unclaimed = deduplicate_logs(logs, &opened).await?;
         sometimes!(proof.is_some(), "a broker starts with proof of a clean shutdown");
@@ -289,12 +285,18 @@ async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<Ope
         }
         read => read,
     };
+    let (recovery_points, other) = match read(checkpoint::RECOVERY_POINT)? {
+        lost if lost == Checkpoint::default() => (read(RECOVERY_POINT_COPY)?, checkpoint::RECOVERY_POINT),
+        points => (points, RECOVERY_POINT_COPY),
+    };
+    if read(other)? != recovery_points
+        && let Err(error) = recovery_points.write(&disk, other).await
+    {
+        tracing::warn!(%error, "failed to restore the second copy of the recovery points");
+    }
     let checkpoints = Checkpoints {
         high_watermarks: read(checkpoint::HIGH_WATERMARK)?,
-        recovery_points: match read(checkpoint::RECOVERY_POINT)? {
-            lost if lost == Checkpoint::default() => read(super::checkpoints::RECOVERY_POINT_COPY)?,
-            points => points,
-        },
+        recovery_points,
         log_starts: read(checkpoint::LOG_START)?,
         first_dirty_offsets: read(checkpoint::CLEANER)?,
         ..Checkpoints::default()
@@ -337,11 +339,11 @@ async fn load_logs(
         match kind {
             SubdirectoryKind::Log { topic, .. } if topic == METADATA_LOG || directory::is_without_log(disk, &name) => {}
             SubdirectoryKind::Log { topic, partition } => {
-                let recovery_point = checkpoints.recovery_points.get(&topic, partition);
-                let is_clean = opened.clean && !directory::is_unrecovered(disk, &name);
+                let recovery_point = checkpoints.recovery_points.get(&topic, partition).unwrap_or(Offset::ZERO);
+                let is_clean = opened.clean && !directory::needs_recovery(disk, &name, recovery_point);
                 let recovery = match is_clean {
                     true => RecoveryMode::Clean,
-                    false => RecoveryMode::Unclean { recovery_point: recovery_point.unwrap_or(Offset::ZERO) },
+                    false => RecoveryMode::Unclean { recovery_point },
                 };
                 let start = checkpoints.log_starts.get(&topic, partition);
                 let high_watermark = checkpoints.high_watermarks.get(&topic, partition);

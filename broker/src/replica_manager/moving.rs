@@ -349,14 +349,14 @@ impl ReplicaManager {
         disk.sync_directory("").await.map_err(io)?;
         let start_state = (RecoveryMode::Clean, partition.status().log_start_offset);
         let opened = Log::open_from(&disk, &final_name, view.config.clone(), start_state, wall_now()).await;
-        let is_kept = partition.move_source().and_then(|now| now.repair).is_some_and(|repair| repair.accepts_loss);
+        let is_kept = partition.move_source().is_some_and(|now| now.is_kept);
         let switched = opened.map(|copy| partition.replace_log(copy, to, view, &held));
         drop(held);
         match switched {
             Ok(Ok(old)) => {
                 reachable!("a replica moved to another directory");
                 tracing::info!(partition = %partition.id(), topic = %partition.topic(), to = %disk.root(), "replica moved to another log directory");
-                self.checkpoint_log_starts(to).await;
+                self.write_recovery_points(to).await;
                 if is_kept {
                     old.abandon();
                     self.quarantine(from, &final_name);

@@ -97,6 +97,8 @@ struct Session {
     suspected_at: MonotonicMillis,
     /// Whether the broker was presumed dead or allowed to shut down since its last heartbeat.
     dead: bool,
+    /// See [`BrokerSessions::may_have_newer_metadata`].
+    may_be_ahead: bool,
 }
 
 /// Tracks the session of each registered broker, and decides when to probe or fence it.
@@ -125,6 +127,7 @@ impl BrokerSessions {
     pub fn activate(&mut self, image: &Image, now: MonotonicMillis) -> Vec<SessionEffect> {
         self.by_broker.clear();
         self.applied(image, now);
+        self.by_broker.values_mut().for_each(|session| session.may_be_ahead = true);
         let brokers: Vec<BrokerId> = self.by_broker.keys().copied().collect();
         brokers.into_iter().filter_map(|broker_id| self.connection_broken(broker_id)).collect()
     }
@@ -147,6 +150,7 @@ impl BrokerSessions {
                 suspected_at: now,
                 suspicion: Suspicion::None,
                 dead: false,
+                may_be_ahead: false,
             });
             session.fenced = broker.fenced;
         }
@@ -166,6 +170,7 @@ impl BrokerSessions {
                 session.metadata_offset.max(Some(MetadataOffset(request.current_metadata_offset)));
             session.suspicion = Suspicion::None;
             session.dead = false;
+            session.may_be_ahead &= request.current_metadata_offset >= image.offset().0;
         }
     }
 
@@ -268,6 +273,12 @@ impl BrokerSessions {
     pub fn heartbeat_age_ms(&self, broker_id: BrokerId, now: MonotonicMillis) -> Option<u64> {
         let session = self.by_broker.get(&broker_id).filter(|session| !session.dead)?;
         Some(now.since(session.heartbeat_at?)).filter(|age_ms| *age_ms < self.timeout_ms)
+    }
+
+    /// Returns whether the broker registered with an earlier controller, and has not yet reported a metadata offset that
+    /// this one has. It may then know of records that a restore has lost.
+    pub fn may_have_newer_metadata(&self, broker_id: BrokerId) -> bool {
+        self.by_broker.get(&broker_id).is_some_and(|session| session.may_be_ahead)
     }
 
     /// Returns whether every active broker has reported that it applied the record at `offset`

@@ -69,7 +69,7 @@ pub fn exit_on_broken_pipe() {
             std::process::exit(SIGPIPE_EXIT_CODE);
         }
         // A task that returns from a blocking call after the command has ended finds tokio's timers stopped.
-        if !panic.payload_as_str().is_some_and(|message| message.ends_with("but it is being shutdown.")) {
+        if !message.is_some_and(|message| message.ends_with("but it is being shutdown.")) {
             previous_hook(panic);
         }
     }));

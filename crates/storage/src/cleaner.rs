@@ -407,23 +407,19 @@ impl LogCompaction {
                 let stored = StoredBatch { header: &header, bytes, marker, is_last, starts_epoch };
                 let mut removed = Vec::new();
                 let result = self.filter.apply(&stored, &plan.map, &mut plan.transactions, &mut |offset| {
-                    if self.is_observed {
-                        removed.push(offset);
-                    }
+                    removed.extend(self.is_observed.then_some(offset));
                 });
                 let result = result.unwrap_or(FilterResult::Retain);
-                if result != FilterResult::Retain {
-                    changed = true;
-                    self.filter.record_removal(&header, &plan.map, &mut state);
-                }
                 let kept = match &result {
                     FilterResult::Retain => bytes,
                     FilterResult::Rewrite(kept) => &kept[..],
                     FilterResult::Delete => &[],
                 };
                 output.append(kept, &aborted)?;
-                if self.is_observed && result != FilterResult::Retain {
-                    observed.push(CleanedBatch::of(&header, kept, removed));
+                if result != FilterResult::Retain {
+                    changed = true;
+                    self.filter.record_removal(&header, &plan.map, &mut state);
+                    observed.extend(self.is_observed.then(|| CleanedBatch::of(&header, kept, removed)));
                 }
             }
         }

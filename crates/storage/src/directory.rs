@@ -10,7 +10,7 @@ mod kafka;
 use crate::error::LogError;
 use crate::markers::Marker;
 use crate::recovery::{read_if_present, remove_if_present};
-use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, PartitionIndex, TopicId, WallMillis};
+use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, Offset, PartitionIndex, TopicId, WallMillis};
 use runtime::disk::{DirectoryLock, Disk};
 use std::io;
 use uuid::Uuid;
@@ -340,9 +340,12 @@ pub fn mark_unrecovered(disk: &Disk, directory: &str) -> Result<(), LogError> {
     Marker::Unrecovered.create(disk, directory).map(drop)
 }
 
-/// Whether a clean shutdown does not apply to the log in `directory`.
-pub fn is_unrecovered(disk: &Disk, directory: &str) -> bool {
+/// Whether a clean shutdown does not apply to the log in `directory`. A clean start takes the end of the log from the
+/// producer snapshot at `recovery_point`.
+pub fn needs_recovery(disk: &Disk, directory: &str, recovery_point: Offset) -> bool {
     disk.exists(&Marker::Unrecovered.path(directory))
+        || recovery_point > Offset::ZERO
+            && !disk.exists(&format!("{}.snapshot", crate::segment::stem(directory, recovery_point)))
 }
 
 /// Returns the name of a complete copy that is about to replace the log in `directory`: `<topic>+<partition>`. The

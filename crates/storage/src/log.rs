@@ -98,6 +98,7 @@ pub struct Log {
     pub(crate) gaps: bool,
     pub(crate) compaction: CompactionState,
     pub(crate) is_read_only: bool,
+    pub(crate) hides_tail: bool,
     /// The last batch, while [`Self::unconfirmed_batch`] applies to it.
     pub(crate) unconfirmed_batch: Option<BatchHeader>,
     /// Whether the directory has the marker file for a log that stands in for a missing one.

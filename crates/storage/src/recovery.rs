@@ -31,6 +31,7 @@ use crate::{
     leader_epochs::LeaderEpochs,
     log::{Log, RecoveryMode},
     markers::Marker,
+    offset_index::OffsetIndex,
     producer_state::ProducerState,
     segment::{Segment, corrupt, stem, suffixes},
     stray::StrayCopy,
@@ -117,6 +118,7 @@ pub(crate) fn empty(
         gaps: false,
         compaction: CompactionState::default(),
         is_read_only: false,
+        hides_tail: false,
         unconfirmed_batch: None,
         is_placeholder: false,
         truncated_to: None,
@@ -146,6 +148,14 @@ pub(crate) async fn open(
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
     }
     let truncated_bytes = if torn.is_empty() { 0 } else { cut_torn_tail(&log, torn).await? };
+    // The next recovery would follow entries past the end into newer records.
+    let index = log.active().path("index");
+    if (recovery != RecoveryMode::Clean || truncated_bytes > 0)
+        && OffsetIndex::read_positions(disk, &index).last() >= Some(&log.active().size)
+    {
+        remove_if_present(disk, &index)?;
+        disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
+    }
     runtime::sometimes!(truncated_bytes > 0, "log recovery truncated a torn tail");
     runtime::sometimes!(log.is_damaged(), "log recovery found damage");
     emit_opened(&log, truncated_bytes);
@@ -247,6 +257,8 @@ struct LogLoader {
     /// The end of the lost segments at the start of the log, or zero.
     lost_below: Offset,
     is_clean: bool,
+    /// See [`Log::may_hide_records`].
+    hides_tail: bool,
     /// Whether Kafka created the log, which records nowhere whether it has been compacted.
     is_from_kafka: bool,
     /// Whether offset gaps between batches are allowed.
@@ -296,6 +308,7 @@ impl LogLoader {
             synced_below,
             lost_below: Offset::ZERO,
             is_clean: recovery == RecoveryMode::Clean,
+            hides_tail: false,
             is_from_kafka,
             gaps: config.compacts || is_from_kafka,
             markers: Vec::new(),
@@ -370,6 +383,7 @@ impl LogLoader {
                 .segments
                 .iter()
                 .any(|it| !it.damage.is_empty() && (it.base_offset > start || it.size > 0 || start == active_base)),
+            hides_tail: self.hides_tail,
             segments: std::mem::take(&mut self.segments),
             log_start_offset: start,
             epochs: self.epochs.clone(),

@@ -150,7 +150,8 @@ impl SegmentScanner {
             self.facts.gap_entries.check(&header, position).map(|()| header)
         });
         let Ok(header) = checked else { return Ok(checked) };
-        let listed = self.facts.epochs.epoch_for(header.base_offset);
+        // The log, and so its first leader epoch, may start inside the batch.
+        let listed = self.facts.epochs.epoch_for(header.last_offset());
         let is_offset_known =
             header.base_offset == expected.offset || self.facts.gap_entries.confirms(&header, position);
         if is_offset_known && listed == Some(header.leader_epoch) {

@@ -149,6 +149,30 @@ fn unopenable_log_is_kept_while_partition_has_no_leader() {
 }
 
 #[test]
+fn synced_batch_is_not_cut_when_one_record_of_the_log_end_is_lost() {
+    let flip = FileCorruption::FlipBit { position: 30, bit: 1 };
+    let (checkpoint, snapshot) = (storage::checkpoint::RECOVERY_POINT, "orders-0/00000000000000000001.snapshot");
+    for (file, loss, clean_in) in [
+        (checkpoint, FileCorruption::Remove, None),
+        (checkpoint, flip, None),
+        (snapshot, FileCorruption::Remove, Some(BrokerEpoch(7))),
+    ] {
+        run(move || async move {
+            let mut fixture = Fixture::registered().await;
+            fixture.create_topic(1, 1);
+            append(&fixture.await_leader(1).await);
+            fixture.partitions().shutdown(clean_in).await;
+            assert!(fixture.disk.corrupt(FIRST_SEGMENT, flip));
+            assert!(fixture.disk.corrupt(file, loss));
+            fixture.start().await;
+            assert!(fixture.disk.written(checkpoint).is_some());
+            let status = fixture.partitions().replicas.lock().unclaimed[&tp(1)].status();
+            assert_eq!(status.log_end_offset, Offset(1));
+        });
+    }
+}
+
+#[test]
 fn unopenable_log_does_not_block_recreated_topic() {
     run(|| async {
         let mut fixture = Fixture::registered().await;

@@ -15,8 +15,8 @@ impl Operation for AlterPartitionRequest {
     const IS_FROM_BROKER: bool = true;
     const WITH_THROTTLE_TIME: ThrottleSetter<Self::Response> = AlterPartitionResponse::with_throttle_time_ms;
 
-    fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {
-        partitions::alter(draft, self)
+    fn decide(&self, control: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> Self::Response {
+        partitions::alter(draft, &control.sessions, self)
     }
 
     fn error_response(&self, code: ErrorCode) -> Self::Response {

@@ -2,7 +2,7 @@
 
 use super::epochs::epoch_bump;
 use super::{is_electable, new_change, push_change, recover_if_lost};
-use crate::control::{brokers::check_epoch, draft::MetadataDraft};
+use crate::control::{brokers::check_epoch, draft::MetadataDraft, sessions::BrokerSessions};
 use metadata::image::{Image, PartitionImage};
 use metadata::record::LeaderRecoveryState;
 use protocol::error_code::ErrorCode;
@@ -20,6 +20,7 @@ use protocol::messages::{
 #[instrumentation::mutate]
 pub(in crate::control) fn alter(
     draft: &mut MetadataDraft<'_>,
+    sessions: &BrokerSessions,
     request: &AlterPartitionRequest,
 ) -> AlterPartitionResponse {
     let sender = BrokerId::from(request.broker_id);
@@ -33,7 +34,7 @@ pub(in crate::control) fn alter(
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let topic_id = TopicId(topic.topic_id);
-        let alter = |partition| alter_one(draft, sender, topic_id, partition);
+        let alter = |partition| alter_one(draft, sessions, sender, topic_id, partition);
         let partitions = topic.partitions.iter().map(alter).collect();
         topics.push(response::TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions));
     }
@@ -46,12 +47,13 @@ pub(in crate::control) fn alter(
 #[instrumentation::mutate]
 fn alter_one(
     draft: &mut MetadataDraft<'_>,
+    sessions: &BrokerSessions,
     sender: BrokerId,
     topic_id: TopicId,
     proposal: &PartitionData,
 ) -> response::PartitionData {
     let tp = TopicPartition { topic_id, partition: PartitionIndex(proposal.partition_index) };
-    let code = change_isr(draft, sender, tp, proposal);
+    let code = change_isr(draft, sessions, sender, tp, proposal);
     let result = response::PartitionData::default().with_partition_index(tp.partition.0).with_error_code(code.code());
     let state = draft.image().partition(tp).filter(|state| state.leader == Some(sender));
     let Some((topic, state)) = draft.image().topic(topic_id).zip(state) else { return result };
@@ -66,6 +68,7 @@ fn alter_one(
 #[instrumentation::mutate]
 fn change_isr(
     draft: &mut MetadataDraft<'_>,
+    sessions: &BrokerSessions,
     sender: BrokerId,
     tp: TopicPartition,
     proposal: &PartitionData,
@@ -95,6 +98,11 @@ fn change_isr(
     };
     let image = draft.image().clone();
     let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("the partition was just validated");
+    // After a restore, a deposed leader could remove its successor before that reports the restore. The leader repeats
+    // its proposal until the member has sent a heartbeat or is fenced.
+    if state.isr.iter().any(|member| !isr.contains(member) && sessions.may_have_newer_metadata(*member)) {
+        return ErrorCode::RequestTimedOut;
+    }
     let acceptable = |replica| is_electable(&image, state, replica);
     let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
     change.isr = isr;

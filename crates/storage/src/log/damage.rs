@@ -157,6 +157,11 @@ impl Log {
         self.is_read_only
     }
 
+    /// Whether damage ends the log at its recovery point, so that its bytes may have later records.
+    pub fn may_hide_records(&self) -> bool {
+        self.is_read_only && self.hides_tail
+    }
+
     /// Checks that the producer state and the transaction indexes are complete.
     ///
     /// # Errors

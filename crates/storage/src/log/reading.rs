@@ -160,7 +160,7 @@ impl LogSlice {
             if header.last_offset_delta < 0 {
                 return Err(corrupt(at, format!("invalid last offset delta {}", header.last_offset_delta)));
             }
-            let epoch = expected.epochs.iter().rev().find(|entry| entry.start_offset <= header.base_offset);
+            let epoch = expected.epochs.iter().rev().find(|entry| entry.start_offset <= header.last_offset());
             if let Some(epoch) = epoch.filter(|epoch| epoch.leader_epoch != header.leader_epoch) {
                 return Err(corrupt(
                     at,

@@ -97,7 +97,12 @@ impl Log {
                 self.active_mut().hide_from(end);
                 self.make_read_only().map(|()| (None, true))
             }
-            truncation => Ok((Some(truncation?), was_closed)),
+            truncation => {
+                // Log recovery would follow the stored index into newer records.
+                let (truncation, index) = (truncation?, self.active().path("index"));
+                let removed = was_closed || self.disk.exists(&index);
+                recovery::remove_if_present(&self.disk, &index).map(|()| (Some(truncation), removed))
+            }
         }
     }
 

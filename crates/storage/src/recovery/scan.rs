@@ -109,19 +109,13 @@ impl LogLoader {
             false => GapEntries::default(),
         };
         let last_epoch = self.epochs.latest().map(|entry| entry.leader_epoch);
-        // The index file of the active segment is from an earlier shutdown, and a truncation may have outdated it.
-        let is_indexed = self.is_clean || next.is_some();
         let facts = SegmentFacts {
             expected: BatchConstraints {
                 last_epoch,
                 ..BatchConstraints::at_start(segment.base_offset, next, self.gaps)
             },
             gap_entries,
-            indexed: if is_indexed {
-                OffsetIndex::read_positions(&self.disk, &segment.path("index"))
-            } else {
-                Vec::new()
-            },
+            indexed: OffsetIndex::read_positions(&self.disk, &segment.path("index")),
             epochs: stored.cloned().unwrap_or_default(),
             are_epochs_current: false,
             rejected: Vec::new(),
@@ -198,6 +192,7 @@ impl LogLoader {
             tracing::error!(path, position = segment.size, reason, "log corruption detected");
             let epoch = scanner.only_batch(&damage).map_err(failed)?.map(|header| header.leader_epoch);
             skipped.may_start_epoch |= epoch.is_none() || epoch != self.epochs.latest().map(|entry| entry.leader_epoch);
+            self.hides_tail = ends_log && !self.is_clean && epoch.is_none() && !damage.positions.is_empty();
             segment.push_damage(damage);
         };
         if let (Ok(written_at), true) = (written_at, is_rewritten) {

@@ -221,11 +221,34 @@ fn zeroed_sector_is_damage_up_to_next_index_entry_when_synced() {
     with_logs(36, |log| async move {
         for (segment, position, bytes) in zeroed_sectors(&log) {
             for when in SYNCED {
-                let has_index = when != When::BelowRecoveryPoint || segment + 1 < SEGMENTS;
-                let hidden = if has_index { 2 } else { log.per_segment };
-                log.check(when, segment, Some(&bytes), hidden, &format!("sector at {position}")).await;
+                log.check(when, segment, Some(&bytes), 2, &format!("sector at {position}")).await;
             }
         }
+    });
+}
+
+#[test]
+fn truncation_removes_stored_index_so_that_damage_hides_rest_of_segment() {
+    with_logs(36, |original| async move {
+        let disk = Disk::simulated(original.device.clone());
+        let mut log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
+        log.truncate_to(original.model.end().plus(-2)).expect("disk is healthy").await.expect("disk is healthy");
+        let mut bytes = original.segment(SEGMENTS - 1);
+        bytes[..SECTOR_BYTES].fill(0);
+        let (log, _) = original.open_damaged(When::BelowRecoveryPoint, SEGMENTS - 1, Some(&bytes)).await;
+        assert!(log.may_hide_records());
+    });
+}
+
+#[test]
+fn flipped_leader_epoch_is_damage_when_log_starts_inside_its_batch() {
+    with_logs(3, |original| async move {
+        let (segment, bytes) = original.flipped(2, 14 * 8);
+        let (mut log, _) = original.open_damaged(When::Running, segment, Some(&bytes)).await;
+        let start = original.model.batches[2].0.last_offset();
+        log.set_log_start_offset(start).expect("disk is healthy");
+        scrub(&mut log);
+        assert!(log.damage().iter().any(|damage| damage.contains(&start)));
     });
 }
 

@@ -173,6 +173,7 @@ impl LossConsent {
         }
         let offsets = damage::offsets_named(self.offsets.as_deref().unwrap_or_default());
         eprintln!("gregor: giving up {offsets} of {}, except for what a running replica has intact", partition.tp);
+        eprintln!("gregor: if these offsets end the log after a crash, unflushed records behind them are lost too");
         eprintln!("gregor: a transaction whose marker is among them hangs, or ends as its producer's next one does");
     }
 }
