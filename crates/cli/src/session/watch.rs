@@ -172,7 +172,7 @@ impl Session {
         self.retry(Duration::ZERO, problem).await
     }
 
-    /// Takes a [survey](health::survey()), through the other brokers if no bootstrap server responds.
+    /// Takes a survey, through the other brokers if no bootstrap server responds.
     pub async fn survey(&self, scope: &SurveyScope, timeout: Duration) -> ClusterHealth {
         let health = Box::pin(health::survey(&self.target, scope, timeout)).await;
         if self.other_brokers.is_empty() || health.bootstrap.iter().any(|probe| probe.result.is_ok()) {

@@ -31,7 +31,7 @@ fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
 /// `ticks` is the number of calls since the disks were swapped, and zero before the swap.
 fn end(cluster: &mut SimCluster, both: [i32; 2], ticks: &mut u32) -> EndResult {
     if *ticks == 0 {
-        if both.iter().any(|id| cluster.is_stopping(*id)) {
+        if both.iter().any(|id| cluster.is_stopping(*id) || cluster.disks.swapped.contains(id)) {
             return EndResult::Pending;
         }
         if both.iter().any(|id| cluster.is_up(*id) || cluster.has_unformatted_disk(*id)) {
