@@ -194,11 +194,26 @@ impl Runner {
     async fn await_progress(&mut self, running: &mut RunningClients, suffix: &str) -> Result<(), AbortReason> {
         let (began_at, written) = (now_ns(), self.begin_progress_check());
         while let Some(why) = self.stalled_client(running, &written).or_else(|| self.stalled_transaction(running)) {
-            self.tick_or_fail(began_at + PROGRESS_TIMEOUT_NS + self.allowance_ns(), || format!("{why}{suffix}"))
-                .await?;
+            let deadline = began_at + PROGRESS_TIMEOUT_NS + self.allowance_ns().max(self.discovery_ns());
+            self.tick_or_fail(deadline, || format!("{why}{suffix}")).await?;
         }
         let serving = workloads::probe_brokers(&mut self.cluster);
         self.unless_violated(serving).await?.map_err(|why| Some(format!("{why}{suffix}")))
+    }
+
+    /// Returns how long clients may overlook added partitions, in nanoseconds. No error makes them refresh their
+    /// metadata for that, so it takes the `metadata.max.age.ms` that the scenario sets, as in Kafka.
+    fn discovery_ns(&self) -> u64 {
+        let ledger = self.cluster.ledger();
+        let grown = self.scenario.topics.iter().filter(|topic| {
+            ledger
+                .image
+                .topic_by_name(&topic.name)
+                .is_some_and(|now| now.partitions().count() > topic.partitions as usize)
+        });
+        let loads = grown.flat_map(|topic| self.scenario.workloads.iter().filter(|load| load.topic == topic.name));
+        let ages_ms = loads.filter_map(|load| load.properties.get("metadata.max.age.ms")?.trim().parse::<u32>().ok());
+        u64::from(ages_ms.max().unwrap_or(0)) * 1_000_000
     }
 
     /// Sleeps for one tick. Fails if an invariant is violated or the deadline has passed.
