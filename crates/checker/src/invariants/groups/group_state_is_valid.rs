@@ -11,7 +11,7 @@ use groups::record::{ClassicGroupValue, CurrentAssignmentValue, MemberState, Mem
 use protocol::{
     api,
     error_code::ErrorCode,
-    ids::{Offset, PartitionIndex, TopicId, TopicPartition},
+    ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition},
 };
 use storage::event::LogEvent;
 
@@ -28,6 +28,8 @@ struct GroupStateIsValid {
     changed_at: SortedMap<String, u64>,
     /// The partitions that have had a failed write.
     failed: SortedSet<TopicPartition>,
+    /// When each coordinator last finished loading.
+    loaded_at: SortedMap<(BrokerId, TopicPartition), u64>,
 }
 
 /// A group as its records describe it.
@@ -192,6 +194,13 @@ impl GroupStateIsValid {
         }
         let mut errors = exchange.answers().into_iter().map(|entry| entry.error());
         let error = errors.find(|error| !error.is_none()).unwrap_or(ErrorCode::None);
+        // A loading coordinator accepts every heartbeat (`GroupCoordinatorService.heartbeat`).
+        let loaded_at = self.loaded_at.get(&(exchange.broker, tp));
+        let is_loaded = loaded_at.is_some_and(|at| (leads_since..exchange.sent_at).contains(at));
+        let has_written = self.changed_at.get(name).is_some_and(|at| *at >= leads_since);
+        if !is_loaded && !has_written && error.is_none() && exchange.is(&[api::HEARTBEAT]) {
+            return None;
+        }
         let what = group.wrong_response(exchange, id, error).or_else(|| {
             // A classic group writes no record when it removes a member. But each has new timeouts after a failover.
             let member = group.classic?.members.iter().find(|it| *it.member == *id && it.instance.is_none())?;
@@ -215,6 +224,9 @@ impl Check for GroupStateIsValid {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Log(LogEvent::Failed { partition, .. }) => _ = self.failed.insert(*partition),
+            AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, .. }) => {
+                self.loaded_at.insert((observed.broker, *partition), ledger.now);
+            }
             AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records })
                 if ledger.groups.is_latest(*partition, *leader_epoch) =>
             {
