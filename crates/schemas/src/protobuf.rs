@@ -1,0 +1,197 @@
+//! Pure. Protobuf: `protox` parses the text, and `prost-reflect` resolves it and converts records.
+
+mod built_in;
+mod compatibility;
+mod example;
+mod guard;
+mod printer;
+mod record;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use collections::SortedMap;
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::field_descriptor_proto::Label;
+use prost_reflect::prost_types::{FieldDescriptorProto, FileDescriptorProto};
+use prost_reflect::{
+    DescriptorPool, FieldDescriptor, FileDescriptor, Kind, MapKey, MessageDescriptor, OneofDescriptor, ReflectMessage,
+    Syntax, Value,
+};
+use protox::file::{File, FileResolver, GoogleFileResolver};
+
+use crate::budget::Budget;
+use crate::error::{Failure, Result, fail, listed};
+use crate::{References, Texts, check_name_length, qualified};
+
+/// The file name that Confluent's `ProtobufSchema` gives to a schema.
+const ROOT: &str = "default";
+
+pub(crate) struct ProtobufSchema {
+    file: FileDescriptor,
+    /// The message to encode. A file of enums has none.
+    message: Option<MessageDescriptor>,
+}
+
+pub(crate) fn parse(text: &str, references: &References) -> Result<(ProtobufSchema, Texts)> {
+    let budget = &Budget::new();
+    let mut loader = Loader { references, budget, pool: DescriptorPool::new(), public_paths: SortedMap::new() };
+    let (written, encoded) = read(ROOT, text, budget)?;
+    loader.load(&written, &encoded)?;
+    guard::check_maps(&loader.pool)?;
+    let file = loader.pool.get_file_by_name(ROOT).expect("the file was just loaded");
+    let canonical = printer::print(&file, &written, false, budget)?;
+    if binary(text).is_some() {
+        // A descriptor can say what no text can, and the text is what a registry stores.
+        return parse(&canonical, references);
+    }
+    let normalized = printer::print(&file, &written, true, budget)?;
+    let serialized = Some(BASE64_STANDARD.encode(file.encode_to_vec()));
+    let message = file.messages().next();
+    Ok((ProtobufSchema { file, message }, Texts { canonical, normalized, serialized }))
+}
+
+/// No statement of a `.proto` file is base64: it has a `;` or a `{`.
+fn binary(text: &str) -> Option<Vec<u8>> {
+    BASE64_STANDARD.decode(text.trim()).ok()
+}
+
+/// The unresolved descriptor of a file, and its bytes, which also have the custom options. It drops the source
+/// locations, which `prost-reflect` would search once for each option and each error.
+fn read(name: &str, text: &str, budget: &Budget) -> Result<(FileDescriptorProto, Vec<u8>)> {
+    if text.trim().is_empty() {
+        fail!("the schema is empty");
+    }
+    let Some(bytes) = binary(text) else {
+        // Only the `Debug` text has the line and the column.
+        let located = |error| Failure::new(format!("{error:?}").replacen(&format!("{name}:"), "line ", 1));
+        let file = File::from_source(name, text).map_err(located)?;
+        guard::check_text(text)?;
+        let file = FileDescriptorProto { source_code_info: None, ..file.into() };
+        let encoded = file.encode_to_vec();
+        return Ok((file, encoded));
+    };
+    let invalid = |failure: Failure| {
+        Failure::new(format!("expected a .proto file or a FileDescriptorProto in base64: {}", failure.of_schema()))
+    };
+    let mut file = record::read(&FileDescriptorProto::default().descriptor(), &bytes, budget).map_err(invalid)?;
+    file.clear_field_by_name("source_code_info");
+    file.set_field_by_name("name", Value::String(name.to_owned()));
+    guard::check_options_are_interpreted(&file)?;
+    Ok((file.transcode_to().map_err(Failure::new)?, file.encode_to_vec()))
+}
+
+struct Loader<'a> {
+    references: &'a References<'a>,
+    budget: &'a Budget,
+    pool: DescriptorPool,
+    /// For each file that was started, the number of paths along public imports. `prost-reflect` follows every one.
+    public_paths: SortedMap<String, usize>,
+}
+
+impl Loader<'_> {
+    fn load(&mut self, file: &FileDescriptorProto, encoded: &[u8]) -> Result<()> {
+        let _level = self.budget.descend()?;
+        guard::check_file(file, self.budget)?;
+        let mut paths = 1;
+        self.public_paths.insert(file.name().to_owned(), paths);
+        for (index, import) in (0..).zip(&file.dependency) {
+            self.import(import)?;
+            self.budget.spend(self.public_paths[import] * file.dependency.len())?;
+            if file.public_dependency.contains(&index) {
+                paths += self.public_paths[import];
+            }
+        }
+        self.public_paths.insert(file.name().to_owned(), paths);
+        self.pool.decode_file_descriptor_proto(encoded).map_err(Failure::new)
+    }
+
+    fn import(&mut self, name: &str) -> Result<()> {
+        check_name_length(name)?;
+        if self.pool.get_file_by_name(name).is_some() {
+            return Ok(());
+        }
+        if self.public_paths.contains_key(name) {
+            fail!("`{name}` imports itself, directly or not");
+        }
+        // The JSON forms of the well-known types depend on their fields, so no reference replaces them.
+        if let Ok(file) = GoogleFileResolver::new().open_file(name) {
+            return self.load(file.file_descriptor_proto(), &file.file_descriptor_proto().encode_to_vec());
+        }
+        let Some(text) = self.references.get(name).map(|&text| text.to_owned()).or_else(|| built_in::text(name)) else {
+            fail!("the import `{name}` is unknown: add a reference with this name");
+        };
+        let (file, encoded) = read(name, &text, self.budget).map_err(|failure| failure.in_reference(name))?;
+        self.load(&file, &encoded)
+    }
+}
+
+impl ProtobufSchema {
+    pub fn name(&self) -> Option<&str> {
+        self.message.as_ref().map(MessageDescriptor::full_name)
+    }
+
+    pub fn with_message(&self, name: &str) -> Result<ProtobufSchema> {
+        let message = [name.to_owned(), qualified(self.file.package_name(), name)]
+            .iter()
+            .filter_map(|name| self.file.parent_pool().get_message_by_name(name))
+            .find(|message| message.parent_file() == self.file && !message.is_map_entry());
+        if message.is_none() {
+            let names = listed(self.file.messages().map(|message| message.name().to_owned()));
+            fail!("the schema has no message `{name}`: it has {names}");
+        }
+        Ok(ProtobufSchema { file: self.file.clone(), message })
+    }
+
+    fn message(&self) -> Result<&MessageDescriptor> {
+        self.message.as_ref().ok_or_else(|| Failure::new("the schema has no message"))
+    }
+}
+
+/// The `oneof` that the text puts `field` in. A descriptor also has one for each `optional` field of proto3.
+fn declared_oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
+    field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional())
+}
+
+/// The word before a field's type in the text.
+fn label(field: &FieldDescriptorProto, syntax: Syntax) -> Option<&'static str> {
+    let is_explicit = field.proto3_optional() || syntax == Syntax::Proto2 && field.oneof_index.is_none();
+    match field.label() {
+        Label::Repeated => Some("repeated"),
+        Label::Required => Some("required"),
+        Label::Optional => is_explicit.then_some("optional"),
+    }
+}
+
+/// The name of a scalar type, or a full name with its leading dot.
+fn type_name(kind: &Kind) -> String {
+    match kind {
+        Kind::Message(message) => format!(".{}", message.full_name()),
+        Kind::Enum(enumeration) => format!(".{}", enumeration.full_name()),
+        scalar => format!("{scalar:?}"),
+    }
+}
+
+/// The values of a field, with their keys if it is a map. Those are sorted, because a map is a hash table.
+fn occurrences(value: &Value) -> Vec<(Option<&MapKey>, &Value)> {
+    match value {
+        Value::List(items) => items.iter().map(|item| (None, item)).collect(),
+        Value::Map(entries) => {
+            let sorted: SortedMap<_, _> = entries.iter().map(|(key, value)| (Some(key), value)).collect();
+            sorted.into_iter().collect()
+        }
+        single => vec![(None, single)],
+    }
+}
+
+/// The type of what [`occurrences`] returns for a field of the type `kind`.
+fn value_kind(kind: Kind) -> Kind {
+    match kind {
+        Kind::Message(entry) if entry.is_map_entry() => entry.map_entry_value_field().kind(),
+        other => other,
+    }
+}
+
+/// The position of a declaration among those of its kind in its parent, from its path in the descriptor.
+fn position(path: &[i32]) -> usize {
+    path[path.len() - 1] as usize
+}
