@@ -2,7 +2,6 @@
 //!
 //! Its errors use gregor's wording rather than Kafka's.
 
-pub mod iso8601;
 mod lag;
 mod offset_reset;
 mod scope;

@@ -11,3 +11,4 @@ pub mod open_transactions;
 pub mod placement;
 pub mod records;
 pub mod text;
+pub mod times;

@@ -1,14 +1,11 @@
-//! The search in records, the time at which it starts, and the JSON form of what it finds.
+//! The search in records, and the JSON form of what it finds.
 
-use crate::consumer_groups::iso8601;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use client::{Bytes, ConsumerRecord, RecordHeader, WallMillis};
+use client::{Bytes, ConsumerRecord, RecordHeader};
 use memchr::memmem::Finder;
-use metadata::config::duration;
 use regex::bytes::{Regex, RegexBuilder};
-use runtime::time;
 use serde_json::{Map, Value, json};
-use std::{ops::Range, time::Duration};
+use std::ops::Range;
 
 /// The most memory that a compiled regular expression may take. At worst, the time for each byte grows with it.
 const REGEX_BYTES_MAX: usize = 32 << 10;
@@ -66,17 +63,6 @@ impl RecordFilter {
     pub fn is_literal(&self) -> bool {
         !self.is_regex
     }
-}
-
-/// Parses a timestamp, or an age such as `10m`.
-///
-/// # Errors
-/// A message that shows both formats.
-pub fn start_time(text: &str) -> Result<WallMillis, String> {
-    let ago = |age: Duration| WallMillis(time::wall_now() - i64::try_from(age.as_millis()).unwrap_or(i64::MAX));
-    let time = iso8601::time(text).or_else(|error| duration::parse(text).map(ago).map_err(|_| error));
-    // ListOffsets gives negative timestamps special meanings.
-    time.map(|time| time.max(WallMillis(0))).map_err(|error| error + ", or an age such as 10m")
 }
 
 /// Returns a record as a JSON object. A key or a value that is not UTF-8 is also in `key_base64` or `value_base64`.

@@ -69,7 +69,7 @@ pub struct ConsumeArgs {
     from_offset: Option<i64>,
     /// Start at the first record at or after this time: 2026-11-29T08:30 (UTC unless it ends in an offset such as
     /// +01:00), or an age such as 10m
-    #[arg(long, value_name = "TIME", value_parser = records::start_time)]
+    #[arg(long, value_name = "TIME", value_parser = administration::times::parse)]
     #[arg(conflicts_with_all = ["from_beginning", "group"])]
     from_time: Option<WallMillis>,
     /// Which records of transactions to print (isolation.level)

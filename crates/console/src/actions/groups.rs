@@ -13,7 +13,7 @@ use crate::{
 };
 use administration::{
     consumer_groups::{ConsumerGroupService, PartitionReset, ResetError, ResetScope, ResetTarget, TopicScope},
-    records,
+    times,
 };
 use client::{Offset, PartitionIndex};
 use collections::SortedSet;
@@ -77,7 +77,7 @@ fn parse(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, Str
         }
         "shift" => number("shift").map(|shift| (ResetTarget::Shift(shift), format!("--shift-by={shift}")))?,
         "time" => {
-            let at = records::start_time(given.text("time").trim())?;
+            let at = times::parse(given.text("time"))?;
             (ResetTarget::Time(at), format!("--to-datetime={}", time::format_wall(at.0)))
         }
         other => return Err(format!("invalid target '{other}': write earliest, latest, offset, shift or time")),

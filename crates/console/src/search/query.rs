@@ -1,7 +1,7 @@
 //! What the form of the Messages page asks for.
 
 use crate::{parameters::Parameters, shell, snapshot::ClusterSnapshot};
-use administration::records::{self, RecordFilter};
+use administration::{records::RecordFilter, times};
 use client::{Offset, PartitionIndex, PartitionName, WallMillis};
 
 /// The numbers of records that a page can show.
@@ -70,7 +70,7 @@ impl SearchQuery {
             "oldest" => ScanStart::Oldest,
             "live" => ScanStart::Live,
             "offset" => ScanStart::Offset(Offset(given.number("offset")?.ok_or("write the offset to start at")?)),
-            "time" => ScanStart::Time(records::start_time(given.text("time").trim())?),
+            "time" => ScanStart::Time(times::parse(given.text("time"))?),
             other => return Err(format!("invalid start '{other}': write newest, oldest, offset, time or live")),
         };
         let filter = given

@@ -36,9 +36,9 @@ pub struct ShrinkArgs {
     /// Output file for the minimized scenario
     #[arg(long, value_name = "FILE", default_value = "shrunk.toml")]
     out: PathBuf,
-    /// Time limit, in minutes
-    #[arg(long, default_value_t = 5)]
-    minutes: u32,
+    /// Time limit
+    #[arg(long = "for", value_name = "TIME", default_value = "5m", value_parser = TimeSpan::parse)]
+    time_limit: TimeSpan,
     /// Number of parallel processes (default: the number of CPU cores)
     #[arg(long)]
     jobs: Option<usize>,
@@ -60,7 +60,7 @@ impl ShrinkArgs {
         if loading::read_text(&self.out).is_ok_and(|text| !text.starts_with(&format!("title = \"{MINIMIZED}"))) {
             return Err(CliError::usage(format!("{} exists: give --out another file", self.out.display())));
         }
-        let limit = Duration::from_secs(60 * u64::from(self.minutes));
+        let limit = self.time_limit.0;
         if scenario.service().is_some() {
             let known = run.recorded_failure.clone().filter(|failure| failure.kind == FailureKind::Service);
             let (titled, known) =
@@ -76,8 +76,8 @@ impl ShrinkArgs {
             drop(progress);
             return Ok(explain_refusal(&first));
         };
-        let (fails, minutes) = (results::describe_failure(failure), results::counted(self.minutes, "minute"));
-        progress.suspend(|| println!("Searching for up to {minutes} for a smaller scenario that also {fails}."));
+        let (fails, length) = (results::describe_failure(failure), self.time_limit);
+        progress.suspend(|| println!("Searching for up to {length} for a smaller scenario that also {fails}."));
         let deadline = time::now() + limit;
         let search = Minimization { runner, job, failed: &first, deadline };
         let mut shrinker = shrink::Shrinker::new(start);

@@ -98,7 +98,7 @@ fn moved_run_directory_replays_shrinks_and_pins_without_its_scenario() {
     let (replayed, errors) = laptop.sim("replay run", 1);
     assert!(replayed.contains("the same as the recorded run") && !errors.contains("warning"), "{replayed}{errors}");
     assert!(laptop.sim("show run", 0).0.contains("misses an expectation"));
-    let (shrunk, _) = laptop.sim("shrink run --minutes 0", 0);
+    let (shrunk, _) = laptop.sim("shrink run --for 0s", 0);
     assert!(shrunk.contains("misses the expectation for 'lost' in 3 of 3 runs"), "{shrunk}");
     assert!(laptop.sim("pin shrunk.toml --name loss", 0).1.contains("ci/producer.properties was not found"));
     assert!(laptop.read("scenarios/loss.toml").contains("isolate"));

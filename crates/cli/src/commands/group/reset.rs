@@ -5,10 +5,9 @@ use crate::{
     session::{Access, Dependency, Session},
 };
 use administration::consumer_groups::{
-    ConsumerGroupService, PartitionReset, ResetScope, ResetTarget, TopicScope, iso8601, parse_plan,
+    ConsumerGroupService, PartitionReset, ResetScope, ResetTarget, TopicScope, parse_plan,
 };
 use protocol::ids::{Offset, WallMillis};
-use runtime::time;
 use serde_json::Value;
 use std::path::PathBuf;
 
@@ -63,13 +62,10 @@ struct ResetTargetArgs {
     /// Shift the committed offsets by this number; a negative number moves them back
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// Reset to the first record at or after this time, such as 2026-11-29T08:30:00.000 (UTC unless it ends in an
-    /// offset such as +01:00)
-    #[arg(long, value_name = "TIME", value_parser = iso8601::time)]
+    /// Reset to the first record at or after this time: 2026-11-29T08:30 (UTC unless it ends in an offset such as
+    /// +01:00), or an age such as 10m
+    #[arg(long, visible_alias = "by-duration", value_name = "TIME", value_parser = administration::times::parse)]
     to_datetime: Option<WallMillis>,
-    /// Reset to the first record that is no older than this ISO 8601 duration, such as P1D, PT2H30M or PT45S
-    #[arg(long, value_name = "DURATION", value_parser = iso8601::duration_ms)]
-    by_duration: Option<i64>,
     /// Commit the current offsets again, which extends their retention; partitions without one get the latest offset
     #[arg(long)]
     to_current: bool,
@@ -81,8 +77,7 @@ struct ResetTargetArgs {
 
 impl ResetTargetArgs {
     fn resolve(self, group: &str) -> Result<ResetTarget, CliError> {
-        let ResetTargetArgs { to_latest, to_offset, shift_by, to_datetime, by_duration, to_current, from_file, .. } =
-            self;
+        let ResetTargetArgs { to_latest, to_offset, shift_by, to_datetime, to_current, from_file, .. } = self;
         if let Some(file) = from_file {
             let text = crate::properties::read_text(&file)?;
             let plan =
@@ -92,8 +87,7 @@ impl ResetTargetArgs {
             }
             return Ok(ResetTarget::Plan(plan));
         }
-        let ago = |ms: i64| WallMillis(time::wall_now().saturating_sub(ms).max(0));
-        Ok(match (to_offset, shift_by, to_datetime.or(by_duration.map(ago))) {
+        Ok(match (to_offset, shift_by, to_datetime) {
             (Some(offset), ..) => ResetTarget::Offset(Offset(offset)),
             (_, Some(by), _) => ResetTarget::Shift(by),
             (.., Some(at)) => ResetTarget::Time(at),

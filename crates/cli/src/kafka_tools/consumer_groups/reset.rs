@@ -7,10 +7,10 @@ use crate::{
     properties,
 };
 use administration::consumer_groups::{
-    ConsumerGroupService, OffsetAdjustment, PartitionReset, ResetError, ResetScope, ResetTarget, iso8601, parse_plan,
+    ConsumerGroupService, OffsetAdjustment, PartitionReset, ResetError, ResetScope, ResetTarget, parse_plan,
 };
-use protocol::ids::{Offset, WallMillis};
-use runtime::time;
+use administration::times;
+use protocol::ids::Offset;
 use std::path::Path;
 
 /// The options that select the target of a reset. Exactly one is required.
@@ -117,10 +117,8 @@ fn target(options: &ToolOptions, option: &str, group: &str) -> Result<ResetTarge
     Ok(match option {
         "--to-offset" => ResetTarget::Offset(Offset(options.number("--to-offset")?.unwrap_or_default())),
         "--shift-by" => ResetTarget::Shift(options.number("--shift-by")?.unwrap_or_default()),
-        "--to-datetime" => ResetTarget::Time(iso8601::time(value).map_err(|error| command_error(&error))?),
-        "--by-duration" => {
-            let ms = iso8601::duration_ms(value).map_err(|error| command_error(&error))?;
-            ResetTarget::Time(WallMillis(time::wall_now().saturating_sub(ms).max(0)))
+        "--to-datetime" | "--by-duration" => {
+            ResetTarget::Time(times::parse(value).map_err(|error| command_error(&error))?)
         }
         "--to-earliest" => ResetTarget::Earliest,
         "--to-latest" => ResetTarget::Latest,
