@@ -1,4 +1,7 @@
 //! Consumer lag: how far each group is behind in each partition, in offsets and in time.
+//!
+//! The lag covers every partition of a topic in which the group has an assignment or a commit. Without a commit, the
+//! whole log counts. That is an upper bound, because a broker does not know the members' `auto.offset.reset`.
 
 use super::ConsumerGroupService;
 use client::{
@@ -6,7 +9,7 @@ use client::{
     admin::{GroupDescription, MemberDescription},
 };
 use collections::{SortedMap, SortedSet};
-use protocol::ids::{Offset, WallMillis};
+use protocol::ids::{Offset, PartitionIndex, WallMillis};
 use runtime::time;
 use std::{sync::Arc, time::Duration};
 
@@ -17,6 +20,8 @@ pub struct PartitionLag {
     pub partition: PartitionName,
     /// The group's committed offset, if it has one.
     pub committed: Option<OffsetAndMetadata>,
+    /// The log start offset, if it is known. It matters only without a committed offset.
+    pub log_start: Option<Offset>,
     /// The log end offset, or `None` if the partition does not exist or has no leader.
     pub log_end: Option<Offset>,
     /// The member that the partition is assigned to, if any.
@@ -24,33 +29,49 @@ pub struct PartitionLag {
 }
 
 impl PartitionLag {
-    /// Returns a group's partitions, without their log end offsets. Assigned partitions come first, starting with the
-    /// member that has the most, followed by unassigned partitions with a committed offset
-    /// (`ConsumerGroupService.collectGroupsOffsets`).
-    pub fn of_group(group: &GroupDescription, mut committed: SortedMap<PartitionName, OffsetAndMetadata>) -> Vec<Self> {
+    /// Returns a group's partitions, without the offsets of their logs. Assigned partitions come first, starting with
+    /// the member that has the most, followed by unassigned partitions with a committed offset
+    /// (`ConsumerGroupService.collectGroupsOffsets`), and by the other partitions of those topics.
+    pub fn of_group(
+        group: &GroupDescription,
+        mut committed: SortedMap<PartitionName, OffsetAndMetadata>,
+        partition_count: impl Fn(&str) -> usize,
+    ) -> Vec<Self> {
+        let blank = |partition| Self { partition, committed: None, log_start: None, log_end: None, member: None };
         let mut members: Vec<&MemberDescription> = group.members.iter().collect();
         members.sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
         let mut rows = Vec::new();
         for member in members {
             let shared = Arc::new(member.clone());
             rows.extend(member.assignment.iter().map(|partition| Self {
-                partition: partition.clone(),
                 committed: committed.get(partition).cloned(),
-                log_end: None,
                 member: Some(shared.clone()),
+                ..blank(partition.clone())
             }));
         }
         rows.iter().for_each(|row| drop(committed.remove(&row.partition)));
-        let unassigned =
-            |(partition, committed)| Self { partition, committed: Some(committed), log_end: None, member: None };
-        rows.extend(committed.into_iter().map(unassigned));
+        rows.extend(committed.into_iter().map(|(tp, committed)| Self { committed: Some(committed), ..blank(tp) }));
+        let listed: SortedSet<PartitionName> = rows.iter().map(|row| row.partition.clone()).collect();
+        for topic in listed.iter().map(|tp| &tp.topic).collect::<SortedSet<_>>() {
+            let all = (0..).map(|index| PartitionName { topic: topic.clone(), partition: PartitionIndex(index) });
+            rows.extend(all.take(partition_count(topic)).filter(|tp| !listed.contains(tp)).map(blank));
+        }
         rows
     }
 
-    /// Returns the log end offset minus the committed offset. The lag is negative if the log lost records or its topic
-    /// was recreated.
+    /// Returns the offset from which the lag counts: the committed one, or else the log start offset.
+    pub fn first_unread(&self) -> Option<Offset> {
+        match &self.committed {
+            Some(committed) => Some(committed.offset),
+            // The two offsets are not looked up at the same moment.
+            None => Some(self.log_start?.min(self.log_end?)),
+        }
+    }
+
+    /// Returns the log end offset minus [`Self::first_unread`]. The lag is negative if the log lost records or its
+    /// topic was recreated.
     pub fn lag(&self) -> Option<i64> {
-        Some(self.log_end?.0 - self.committed.as_ref()?.offset.0)
+        Some(self.log_end?.0 - self.first_unread()?.0)
     }
 }
 
@@ -64,27 +85,27 @@ impl ConsumerGroupService {
         groups: &SortedMap<String, GroupDescription>,
     ) -> Result<SortedMap<String, Vec<PartitionLag>>, ClientError> {
         let names: SortedSet<String> = groups.keys().cloned().collect();
+        let listed = self.admin.list_group_offsets(&names).await.into_iter();
+        let committed: Vec<_> =
+            listed.map(|(group, offsets)| offsets.map(|it| (group, it))).collect::<Result<_, _>>()?;
+        let assigned = groups.values().flat_map(|group| &group.members).flat_map(|member| &member.assignment);
+        let used = committed.iter().flat_map(|(_, offsets)| offsets.keys()).chain(assigned);
+        let has_leader = self.partitions_of(used.map(|tp| &*tp.topic).collect()).await?;
+        let mut counts: SortedMap<&str, usize> = SortedMap::new();
+        has_leader.keys().for_each(|tp| *counts.entry(&tp.topic).or_default() += 1);
+        let online: Vec<PartitionName> = has_leader.keys().filter(|tp| has_leader[*tp]).cloned().collect();
+        let starts = self.consumer.beginning_offsets(&online, self.timeout).await?;
+        let ends = self.consumer.end_offsets(&online, self.timeout).await?;
         let mut lags = SortedMap::new();
-        for (group, committed) in self.admin.list_group_offsets(&names).await {
-            let rows = PartitionLag::of_group(&groups[&group], committed?);
+        for (group, offsets) in committed {
+            let mut rows =
+                PartitionLag::of_group(&groups[&group], offsets, |topic| counts.get(topic).copied().unwrap_or(0));
+            for row in &mut rows {
+                (row.log_start, row.log_end) = (starts.get(&row.partition).copied(), ends.get(&row.partition).copied());
+            }
             lags.insert(group, rows);
         }
-        let partitions: SortedSet<PartitionName> = lags.values().flatten().map(|row| row.partition.clone()).collect();
-        let end_offsets = self.end_offsets(partitions).await?;
-        lags.values_mut().flatten().for_each(|row| row.log_end = end_offsets.get(&row.partition).copied());
         Ok(lags)
-    }
-
-    /// Returns the log end offsets of those requested partitions that have a leader.
-    async fn end_offsets(
-        &self,
-        partitions: SortedSet<PartitionName>,
-    ) -> Result<SortedMap<PartitionName, Offset>, ClientError> {
-        let topics = partitions.iter().map(|partition| &*partition.topic).collect();
-        let online = self.partitions_of(topics).await?;
-        let online = online.into_iter().filter(|(partition, has_leader)| *has_leader && partitions.contains(partition));
-        let online: Vec<PartitionName> = online.map(|(partition, _)| partition).collect();
-        self.consumer.end_offsets(&online, self.timeout).await
     }
 
     /// Returns the age of the first unread record in each partition, or zero if the group has caught up. Partitions
@@ -92,11 +113,11 @@ impl ConsumerGroupService {
     pub async fn unread_ages(&self, rows: &[PartitionLag]) -> SortedMap<PartitionName, Duration> {
         let (mut unread_ages, mut unread) = (SortedMap::new(), SortedMap::new());
         for row in rows {
-            let (Some(committed), Some(end)) = (&row.committed, row.log_end) else { continue };
-            if committed.offset == end {
+            let (Some(first), Some(end)) = (row.first_unread(), row.log_end) else { continue };
+            if first == end {
                 unread_ages.insert(row.partition.clone(), Duration::ZERO);
-            } else if committed.offset < end {
-                unread.insert(row.partition.clone(), committed.offset..end);
+            } else if first < end {
+                unread.insert(row.partition.clone(), first..end);
             }
         }
         if unread.is_empty() {

@@ -55,7 +55,7 @@ async fn ages(
     names.truncate(GROUPS_MAX);
     names.extend(monitor.viewed_groups.lock().clone());
     let (mut all, mut earlier) = (SortedMap::new(), std::mem::take(known));
-    let key = |row: &PartitionLag| Some((row.partition.clone(), row.committed.as_ref()?.offset));
+    let key = |row: &PartitionLag| Some((row.partition.clone(), row.first_unread()?));
     for name in names {
         let Some(group) = snapshot.groups.get(&name) else { continue };
         let mut rows: Vec<PartitionLag> = group.partitions.iter().filter(|row| row.lag() > Some(0)).cloned().collect();

@@ -68,7 +68,8 @@ async fn sample(
             let offsets = committed.remove(&name).unwrap_or_else(|| Ok(SortedMap::new()));
             let status = match (description, offsets) {
                 (Ok(description), Ok(offsets)) => {
-                    let mut partitions = PartitionLag::of_group(&description, offsets);
+                    let count = |topic: &str| monitor.cluster().topics.get(topic).map_or(0, |it| it.partitions.len());
+                    let mut partitions = PartitionLag::of_group(&description, offsets, count);
                     partitions.sort_by(|one, other| one.partition.cmp(&other.partition));
                     GroupStatus { description: Some(description), partitions, ..GroupStatus::default() }
                 }
@@ -90,7 +91,7 @@ async fn sample(
 async fn add_lag(groups: &mut SortedMap<String, GroupStatus>, cluster: &ClusterSnapshot, brokers: &ProbePlan) {
     let mut doubtful = SortedSet::new();
     for row in groups.values_mut().flat_map(|group| &mut group.partitions) {
-        row.log_end = cluster.partition(&row.partition).and_then(|partition| partition.end);
+        (row.log_start, row.log_end) = cluster.partition(&row.partition).map_or((None, None), |it| (it.start, it.end));
         doubtful.extend(is_ahead(row).then(|| row.partition.clone()));
     }
     let ends =

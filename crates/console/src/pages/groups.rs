@@ -175,6 +175,9 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
                 (table("Partitions", headings, html! { @for row in rows { (partition_row(&visit, name, row)) } }))
             }
             (pager)
+            @if rows.iter().any(|row| row.committed.is_none()) {
+                p.note { "Without a commit the whole log counts, though auto.offset.reset=latest would skip it." }
+            }
         }))
         @if let Some(described) = &group.description { (card("Members", html! {}, member_table(described))) }
     };
@@ -200,7 +203,7 @@ fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
 fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
     let (tp, committed) = (&row.partition, row.committed.as_ref().map(|committed| committed.offset));
     let age = || visit.console.monitor.backlog().ages.get(group)?.get(tp).copied();
-    let (index, offset) = (tp.partition.to_string(), known(committed.map(|offset| offset.to_string())));
+    let (index, offset) = (tp.partition.to_string(), known(row.first_unread().map(|offset| offset.to_string())));
     let unread =
         url("/messages", &[("topic", &tp.topic), ("partition", &index), ("from", "offset"), ("offset", &offset)]);
     html! {
@@ -217,6 +220,7 @@ fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
                     Some(lag) if lag < 0 => (badge(Tone::Warning, &format!("{} ahead", number(lag.unsigned_abs())))),
                     lag => (known(lag.map(number))),
                 }
+                @if committed.is_none() { small { "no commit" } }
             }
             td.number { (known(if row.lag() == Some(0) { Some(Duration::ZERO) } else { age() }.map(format::duration))) }
         }

@@ -23,6 +23,8 @@ use std::time::Duration;
 /// by one every second. The age is computed by fetching that record, whose timestamp is set by the producer unless the
 /// topic has message.timestamp.type=LogAppendTime. A dash marks a value that is unknown or absent: no committed offset,
 /// no leader, or no assigned member.
+///
+/// Every partition of the group's topics is listed. One without a committed offset lags by its whole log.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --state\n  gregor \
          group describe billing --members -o json\n\n  Export the committed offsets for reset-offsets \

@@ -31,7 +31,9 @@ pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) ->
             print!("{}", state(group, description, &cluster, is_verbose));
         }
     } else {
-        for (group, rows) in groups.lags(&described).await.map_err(|error| client_error(&error))? {
+        for (group, mut rows) in groups.lags(&described).await.map_err(|error| client_error(&error))? {
+            // Kafka's tool has no other rows.
+            rows.retain(|row| row.committed.is_some() || row.member.is_some());
             print_state_notice(&group, &described[&group]);
             print!("{}", offsets(&group, &rows, is_verbose));
         }
@@ -77,7 +79,7 @@ fn offsets(group: &str, rows: &[PartitionLag], is_verbose: bool) -> String {
             cells.extend([
                 or_missing(committed.map(|committed| committed.offset)),
                 or_missing(row.log_end),
-                or_missing(row.lag()),
+                or_missing(committed.and(row.lag())),
                 or_missing(member.map(|member| &member.member_id)),
                 or_missing(member.map(|member| &member.client_host)),
                 or_missing(member.map(|member| &member.client_id)),
@@ -212,10 +214,11 @@ mod tests {
             PartitionLag {
                 partition: orders(0),
                 committed: Some(committed),
+                log_start: None,
                 log_end: Some(Offset(5)),
                 member: Some(member().into()),
             },
-            PartitionLag { partition: orders(1), committed: None, log_end: None, member: None },
+            PartitionLag { partition: orders(1), committed: None, log_start: None, log_end: None, member: None },
         ];
         let expected = "\nGROUP           TOPIC           PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG             \
                         CONSUMER-ID     HOST            CLIENT-ID\n\
