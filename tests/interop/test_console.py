@@ -165,11 +165,13 @@ def drive_groups(console, bootstrap, group):
     member.subscribe(["orders"])
     assert member.poll(60).offset() == 400
     console.section("Groups")
-    expect(console.row("600")).to_contain_text("Stable")
-    expect(console.row("600")).to_contain_text("days")
+    # 600 records after the commit, and about 1,000 in each of two partitions without one.
+    expect(console.row("2,60")).to_contain_text("Stable")
+    expect(console.row("2,60")).to_contain_text("days")
     console.audit("groups")
     console.link(group)
     expect(console.row("orders: 0, 1, 2")).to_contain_text(HOSTILE)
+    expect(console.row("no commit")).to_have_count(2)
     console.audit("group")
     console.button("Reset offsets")
     expect(console.dialog).to_contain_text("The group has members")
@@ -312,7 +314,7 @@ def test_console_answers_first_questions_within_four_clicks(start, visit):
 
     # Which group lags most? No click.
     lagging = console.main.get_by_role("group", name="Groups with the most lag").get_by_role("row").nth(1)
-    expect(lagging).to_contain_text(re.compile("shipping.*900"))
+    expect(lagging).to_contain_text(re.compile("shipping.*2,900"))
     # Why is this partition under-replicated? No click for the first ones, and two for any other.
     expect(console.main.get_by_role("listitem").filter(has_text="Under-replicated").first).to_contain_text("2 is down")
     console.section("Topics")
@@ -414,6 +416,45 @@ def test_console_follows_new_partitions_and_warns_of_offset_beyond_log(start, vi
     console.audit("ahead")
 
 
+def test_console_marks_aborted_and_open_records_and_shows_reassignment(start, visit):
+    cluster = start()
+    cluster("topic", "create", "orders", "-p", 1, "-r", 2)
+    slow, quick = (kafka.Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": id}) for id in "ab")
+    for producer in slow, quick:
+        producer.init_transactions(60)
+    ends = [quick.abort_transaction, quick.commit_transaction]
+    for number, end in enumerate([*ends, None, *ends]):
+        producer = quick if end else slow
+        producer.begin_transaction()
+        producer.produce("orders", f"A-{number}")
+        producer.flush()
+        if end:
+            end()
+    cluster("produce", "orders", input="plain\n")
+    console = visit(cluster.url + "/messages?topic=orders&from=oldest")
+    values = console.records.locator(".value")
+    expect(values).to_have_text(["AbortedA-0", "A-1", "OpenA-2", "AbortedA-3", "A-4", "plain"])
+    console.audit("transactions")
+    slow.abort_transaction()
+    expect(values.nth(2)).to_have_text("AbortedA-2")
+    console.section("ACLs")
+    expect(console.main).to_contain_text("no authorizer")
+
+    produce(cluster.bootstrap, "orders", [{"value": "x" * 400_000}] * 40)
+    command = [cluster.gregor, "topic", "alter", "orders", "-r", "3", "--throttle", "1"]
+    moving = subprocess.Popen(command)
+    console.section("Overview")
+    reassignments = console.main.get_by_role("group", name="Reassignments")
+    expect(reassignments).to_contain_text(re.compile("orders-0.*is not in sync.*MiB"))
+    console.audit("reassignments")
+    console.link("orders-0")
+    expect(reassignments).to_be_visible()
+    console.audit("topic-reassignments")
+    cluster("reassignment", "throttle", "none")
+    assert moving.wait(120) == 0
+    expect(reassignments).to_have_count(0)
+
+
 def test_console_says_why_cluster_is_unreachable_and_recovers(start, serve, visit):
     cluster = start("-n", 1)
     cluster("topic", "create", "orders")
@@ -491,10 +532,27 @@ def test_console_needs_token_and_shows_denied_requests_in_place(start, serve, vi
     expect(console.main).to_contain_text("listed-0: not read: TOPIC_AUTHORIZATION_FAILED")
     expect(console.records.locator(".value")).to_have_text(["in orders"])
     console.audit("denied")
+    for path in "/acls", "/broker?id=1":
+        console.open(path)
+        expect(console.main).to_contain_text("CLUSTER_AUTHORIZATION_FAILED")
 
     administrator = visit(cluster.url)
     administrator.section("Topics")
     expect(administrator.row("secret")).to_be_visible()
+    cluster("acl", "add", "bob", "read", f"group:{HOSTILE}*", "--deny")
+    administrator.section("ACLs")
+    expect(administrator.row("Deny")).to_contain_text(f"Group with the prefix {HOSTILE}")
+    administrator.audit("acls")
+    administrator.fill(filter="listed")
+    expect(administrator.row("User:")).to_have_count(1)
+    administrator.section("Overview")
+    administrator.link("Configuration")
+    password = (cluster.directory / "security/admin.password").read_text().strip()
+    expect(administrator.row("log.dirs").first).to_contain_text("properties")
+    assert password not in administrator.page.content()
+    administrator.fill(filter="sasl.j")
+    expect(administrator.main.get_by_role("row").nth(1)).to_contain_text("hidden")
+    administrator.audit("broker")
 
 
 def test_console_works_against_apache_kafka(require, serve, visit, work, port):

@@ -30,6 +30,7 @@ function startSearch() {
     status.role = "status";
     results.querySelectorAll("progress, #stop").forEach((control) => (control.hidden = true));
   };
+  markOutcomes();
   let shownNotices = "";
   events.onmessage = ({ data }) => {
     const event = JSON.parse(data);

@@ -19,6 +19,7 @@ mod search;
 mod shell;
 mod snapshot;
 mod traffic;
+mod transactions;
 mod what_if;
 
 use administration::health::{AddressOrigin, LocalNodes, ProbePlan, QuorumState};
@@ -85,6 +86,8 @@ struct Console {
     monitor: Arc<monitor::Monitor>,
     /// The connections for what a page asks a broker itself.
     brokers: ProbePlan,
+    /// The connections that look up the outcomes of transactions, for one request at a time.
+    outcome_lookups: AsyncMutex<ProbePlan>,
     traffic: traffic::SampleTraffic,
     searches: Arc<Semaphore>,
     /// Held while a single record is read, which must not wait for a search to end.
@@ -108,6 +111,7 @@ pub fn serve(listener: Listener, options: ConsoleOptions, stop: Shutdown) -> Str
     let console = Console {
         monitor: monitor::Monitor::start(options.clone(), &stop),
         brokers: ProbePlan::new(&options.client, monitor::REQUEST_TIMEOUT),
+        outcome_lookups: AsyncMutex::new(ProbePlan::new(&options.client, monitor::REQUEST_TIMEOUT)),
         traffic: traffic::SampleTraffic::new(),
         searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
         reading: Arc::default(),

@@ -2,11 +2,15 @@
 //!
 //! The scripts in `assets/` act on `data-` attributes, which `assets/page.js` lists.
 
+pub(crate) mod acls;
+pub(crate) mod broker;
 pub(crate) mod format;
 pub(crate) mod groups;
 mod listing;
 pub(crate) mod messages;
+pub(crate) mod outcomes;
 pub(crate) mod overview;
+mod reassignments;
 pub(crate) mod record;
 pub(crate) mod timeline;
 pub(crate) mod topics;
@@ -25,11 +29,12 @@ use std::sync::Arc;
 use widgets::{Tone, badge};
 
 /// The name and the path of each section.
-const SECTIONS: [(&str, &str); 5] = [
+const SECTIONS: [(&str, &str); 6] = [
     ("Overview", "/"),
     ("Topics", "/topics"),
     ("Messages", "/messages"),
     ("Groups", "/groups"),
+    ("ACLs", "/acls"),
     ("Timeline", "/timeline"),
 ];
 

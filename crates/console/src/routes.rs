@@ -31,6 +31,7 @@ const ASSETS: [(&str, &str, &[&str]); 5] = [
             timeline::SCRIPT,
             include_str!("../assets/charts.js"),
             include_str!("../assets/live-timeline.js"),
+            include_str!("../assets/outcomes.js"),
             include_str!("../assets/search.js"),
             include_str!("../assets/actions.js"),
             include_str!("../assets/page.js"),
@@ -45,6 +46,8 @@ pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
     let mut router = Router::new()
         .route("/", get(overview::page))
         .route("/what-if", get(what_if::page))
+        .route("/broker", get(pages::broker::configuration))
+        .route("/acls", get(pages::acls::list))
         .route("/topics", get(topics::list))
         .route("/topic", get(topics::partitions))
         .route("/topic/configuration", get(topics::configuration))
@@ -52,6 +55,7 @@ pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
         .route("/messages/stream", get(messages::stream))
         .route("/messages/export", get(messages::export))
         .route("/record", get(pages::record::details))
+        .route("/record/outcomes", get(pages::outcomes::look_up))
         .route("/record/value", get(pages::record::value))
         .route("/groups", get(groups::list))
         .route("/group", get(groups::details))

@@ -54,7 +54,7 @@ const PARTITIONS_PER_FETCH: usize = 64;
 /// The most memory that a decoded batch may take.
 const BATCH_BYTES_MAX: usize = 32 << 20;
 /// The last version of Fetch that names its topics.
-const FETCH_VERSION: i16 = 12;
+pub(crate) const FETCH_VERSION: i16 = 12;
 const YIELD_INTERVAL: Duration = Duration::from_millis(50);
 const WINDOW_GROWTH: i64 = 4;
 const WINDOW_MAX: i64 = 1 << 20;
@@ -110,6 +110,8 @@ pub(crate) struct Scan {
     fetched: VecDeque<(usize, Bytes)>,
     /// The number of offsets to read at the start.
     total: f64,
+    /// Whether the last batch belongs to a transaction.
+    pub(crate) is_transactional: bool,
     /// The number of rounds of fetches.
     pub(crate) round: usize,
     /// The number and the stored size of the records that were examined.
@@ -163,6 +165,7 @@ impl Scan {
             yielded_at: time::now(),
             fetched,
             total,
+            is_transactional: false,
             round: 0,
             records: 0,
             bytes: 0,
@@ -215,6 +218,7 @@ impl Scan {
             Vec::new()
         });
         self.cursors[index].next = header.next_offset().0.max(next.saturating_add(1));
+        self.is_transactional = header.is_transactional();
         bytes.advance(header.size());
         self.fetched.push_front((index, bytes));
         let mut found = Vec::new();

@@ -4,6 +4,7 @@ use crate::LocalObservation;
 use administration::{
     consumer_groups::PartitionLag,
     health::{NodeState, Problem, Severity, leaderless},
+    placement::Reassignments,
 };
 use client::{
     BrokerId, Offset, PartitionName, TopicId,
@@ -132,13 +133,16 @@ pub(crate) struct GroupStatus {
     pub(crate) error: Option<String>,
 }
 
-/// What holds the consumers back. It takes longer to find out than the lag.
+/// What consumers and new replicas have yet to catch up with. It takes longer to find out than the lag.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BacklogSnapshot {
     /// The age of the first unread record, for the groups that lag most or that the user looks at.
     pub(crate) ages: SortedMap<String, SortedMap<PartitionName, Duration>>,
     /// For each partition with an open transaction, a line about it.
     pub(crate) transactions: Vec<(PartitionName, String)>,
+    /// The reassignments in progress, or why they are unknown.
+    pub(crate) reassignments: Reassignments,
+    pub(crate) reassignments_error: Option<String>,
 }
 
 impl NodeCondition {
@@ -212,8 +216,9 @@ impl TopicStatus {
         self.state = partitions.map(|partition| partition.state(self.min_isr)).max().unwrap_or_default();
     }
 
+    /// Returns the lowest number of replicas, because a partition has more while it is being reassigned.
     pub(crate) fn replication_factor(&self) -> usize {
-        self.partitions.first().map_or(0, |partition| partition.description.replicas.len())
+        self.partitions.iter().map(|partition| partition.description.replicas.len()).min().unwrap_or(0)
     }
 }
 
@@ -248,6 +253,12 @@ impl ClusterSnapshot {
             .as_deref()
             .filter(|_| responds)
             .ok_or_else(|| format!("broker {broker} is {}", node.condition.words()))
+    }
+
+    /// Returns the address of a broker whose metadata is expected to be current.
+    pub(crate) fn any_address(&self) -> Result<&str, &'static str> {
+        let mut running = self.nodes.values().filter(|node| node.takes_part());
+        running.find_map(|node| self.address_of(BrokerId(node.id)).ok()).ok_or("no broker responds")
     }
 
     /// Returns the address of a partition's leader, or why it has none that responds.

@@ -1,4 +1,5 @@
-//! Samples what holds consumers back: the age of their first unread records, and open transactions.
+//! Samples what holds consumers back: the age of their first unread records, and open transactions. Also
+//! samples the reassignments, because a failed controller must not delay the samples of the nodes.
 
 use super::{Monitor, Pacer, REQUEST_TIMEOUT};
 use crate::{
@@ -39,7 +40,15 @@ pub(super) async fn run(mut pacer: Pacer) {
             service.get_or_insert_with(|| ConsumerGroupService::new(monitor.client_options(), REQUEST_TIMEOUT));
         let transactions = Box::pin(transactions(&monitor, service, &brokers)).await;
         let ages = Box::pin(ages(&monitor, service, &mut known)).await;
-        monitor.backlog.send_replace(Arc::new(BacklogSnapshot { ages, transactions }));
+        let listed = Box::pin(service.admin.list_partition_reassignments()).await;
+        let reassignments_error = listed.as_ref().err().map(ToString::to_string);
+        let reassignments = listed.unwrap_or_default();
+        monitor.backlog.send_replace(Arc::new(BacklogSnapshot {
+            ages,
+            transactions,
+            reassignments,
+            reassignments_error,
+        }));
     }
 }
 

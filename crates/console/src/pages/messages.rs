@@ -165,7 +165,7 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
                     a href=(address) { "Search again, ignoring case and the spaces around the text" }
                 }
             }
-            p.note { "Records of open and aborted transactions are included." }
+            p.note { "Records of open and aborted transactions are marked. An export has them without a mark." }
             @if let Some(text) = query.command(given, &visit.console.options.command_arguments) {
                 (widgets::command(&text))
             }
@@ -224,7 +224,9 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     loop {
         let next = scan.next().await;
         if let Some((cursor, batch)) = next.as_ref().filter(|(_, batch)| !batch.is_empty())
-            && ranking.offer(*cursor, scan.round, batch, |record| record::summary(record, query.filter.as_ref()).0)
+            && ranking.offer(*cursor, scan.round, batch, |record| {
+                record::summary(record, query.filter.as_ref(), scan.is_transactional).0
+            })
         {
             scan.satisfy(*cursor);
         }

@@ -33,7 +33,7 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
         (widgets::heading("Overview", subtitle, cluster_buttons(&visit)))
         (tiles(&visit))
         div.columns {
-            div.stack { (nodes(&visit)) (traffic_card(&visit)) }
+            div.stack { (nodes(&visit)) (super::reassignments::card(&visit, None)) (traffic_card(&visit)) }
             div.stack.side { (attention(&visit)) (lagging_groups(&visit)) }
         }
     };
@@ -240,7 +240,12 @@ fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
                     }
                 }
             }
-            @if node.takes_part() { a.what-if href=(url("/what-if", &[("node", &id)])) { "What if it fails?" } }
+            @if node.takes_part() {
+                div.node-links {
+                    a href=(url("/what-if", &[("node", &id)])) { "What if it fails?" }
+                    @if node.is_broker { a href=(super::broker::broker_url(node.id)) { "Configuration" } }
+                }
+            }
         }
     }
 }

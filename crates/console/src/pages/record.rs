@@ -30,7 +30,7 @@ const HEADERS_MAX: usize = 100;
 const INDENT_MAX: usize = 12;
 
 /// Returns the record's line, which opens to its details.
-pub(super) fn summary(record: &ConsumerRecord, filter: Option<&RecordFilter>) -> Markup {
+pub(super) fn summary(record: &ConsumerRecord, filter: Option<&RecordFilter>, is_transactional: bool) -> Markup {
     let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
     let address = url("/record", &[("topic", &record.topic), ("partition", &partition), ("offset", &offset)]);
     html! {
@@ -40,7 +40,10 @@ pub(super) fn summary(record: &ConsumerRecord, filter: Option<&RecordFilter>) ->
                 span.place { (record.topic) "-" (partition) }
                 span.offset.number { (offset) }
                 span.key { (excerpt(record.key.as_ref(), filter)) }
-                span.value { (excerpt(record.value.as_ref(), filter)) }
+                span.value {
+                    @if is_transactional { (super::outcomes::mark(record)) }
+                    (excerpt(record.value.as_ref(), filter))
+                }
             }
             div.record-details data-load=(address) { "Loading…" }
         }

@@ -149,6 +149,7 @@ pub(crate) async fn partitions(visit: Visit) -> Html<String> {
             th { "State" }
         };
         html! {
+            (super::reassignments::card(&visit, Some(name)))
             section.card {
                 (table("Partitions", headings, html! {
                     @for partition in rows { (partition_row(&visit, name, topic, partition)) }
