@@ -24,7 +24,10 @@ class Operator:
         self.admin = AdminClient({"bootstrap.servers": bootstrap})
 
     def command(self, *arguments):
-        return [str(word) for word in (self.gregor, "broker", "-b", self.bootstrap, *arguments)]
+        noun = "reassignment" if arguments[0] == "cancel" else "broker"
+        # Some topics have fewer replicas than the cluster's min.insync.replicas.
+        consent = ["--interrupt-writes"] if "--execute" in arguments else []
+        return [str(word) for word in (self.gregor, noun, "-b", self.bootstrap, *arguments, *consent)]
 
     def json(self, *arguments):
         return json.loads(run(*self.command(*arguments, "-o", "json"), timeout=300))

@@ -1,18 +1,21 @@
-//! Drains and rebalances brokers. It sends only ordinary admin requests.
+//! Drains and rebalances brokers, reassigns partitions and changes replication factors. It sends only ordinary admin
+//! requests.
 //!
 //! A [`PlacementSurvey`] of the cluster yields a plan, which the [`ReplicaMover`] carries out under a
 //! [`ReplicationThrottle`].
 
+mod goal;
 mod mover;
 mod plan;
 mod retry;
 mod survey;
 mod throttle;
 
+pub use goal::PlacementGoal;
 pub use mover::ReplicaMover;
-pub use plan::{PartitionMove, PlanScope, ReplicaAssignment, TooFewBrokers};
-pub use survey::{DescribedPartitions, PlacementGoal, PlacementSurvey, Reassignments};
-pub use throttle::{ReplicationThrottle, ThrottleRate, parse_rate};
+pub use plan::{PartitionMove, PlanScope, ReplicaAssignment, TooFewBrokers, plan};
+pub use survey::{DescribedPartitions, PlacementSurvey, Reassignments};
+pub use throttle::{RATE_KEYS, REPLICA_KEYS, ReplicationThrottle, ThrottleRate, parse_rate, replica_lists};
 
 use client::{BrokerId, ClientError, PartitionName, admin::Admin, cluster::Cluster};
 use protocol::wording::{comma_list, counted};
@@ -69,6 +72,51 @@ pub enum PlacementError {
         /// The brokers of the goal, and this one.
         drain: Vec<BrokerId>,
     },
+    /// A partition is to move to a broker that is down.
+    #[error("broker {0} is down, so the reassignment would not complete: start it, or choose another broker")]
+    TargetDown(BrokerId),
+    /// The topic or the partition of the goal is not in the metadata.
+    #[error("{0} does not exist, or you may not describe it")]
+    Missing(String),
+    /// The live brokers cannot hold that many replicas.
+    #[error("invalid replication factor {factor}: write a number from 1 to {brokers}, the number of live brokers")]
+    InvalidFactor {
+        /// The requested factor.
+        factor: usize,
+        /// The number of live brokers.
+        brokers: usize,
+    },
+    /// The new replicas of a partition repeat a broker, or are not as many as the old ones.
+    #[error(
+        "{tp} has {}: name as many different brokers, or first run `gregor topic alter {} --replicas COUNT`",
+        counted(*.factor, "replica"),
+        .tp.topic
+    )]
+    WrongReplicaCount {
+        /// The partition.
+        tp: PartitionName,
+        /// Its replication factor.
+        factor: usize,
+    },
+    /// A partition would have to keep a replica that is not in sync.
+    #[error(
+        "{tp} has {} in sync, and this change needs {needed}: start or drain the other brokers, or let them catch up",
+        counted(*.in_sync, "replica")
+    )]
+    OutOfSync {
+        /// The partition.
+        tp: PartitionName,
+        /// The number of its live replicas in the ISR.
+        in_sync: usize,
+        /// The number of replicas that it would keep.
+        needed: usize,
+    },
+    /// A partition is on its way to other replicas than those of the goal.
+    #[error("{0} is being reassigned: wait for that, or run `gregor reassignment cancel {topic}`", topic = .0.topic)]
+    AlreadyMoving(PartitionName),
+    /// Another client has ended a reassignment of this run.
+    #[error("the reassignment of {0} was cancelled")]
+    Cancelled(PartitionName),
     /// A broker may have a replica of a topic that ACLs hide.
     #[error("broker {id} may have a replica of {tp}, which the metadata omits: check that you may describe all topics")]
     HiddenReplica {

@@ -4,8 +4,10 @@ use crate::{
     Program, help,
     logging::{self, LogFormat, LogOptions},
     output::CliError,
+    session::{Dependency, Session},
 };
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use runtime::task::block_on_real;
 use std::process::ExitCode;
 
 mod acl;
@@ -22,16 +24,20 @@ mod group;
 mod install_tools;
 pub mod log;
 mod man;
+mod moves;
 mod partition_table;
 mod produce;
 mod profile;
 mod quorum;
+mod quota;
+mod reassignment;
 pub mod server;
 mod sim;
 pub mod storage;
 mod test;
 mod topic;
 mod transaction;
+mod user;
 mod verify;
 
 pub use bootstrap::BootstrapArgs;
@@ -80,8 +86,11 @@ enum Command {
     Server(server::ServerArgs),
     Doctor(doctor::DoctorArgs),
     Config(config::ConfigArgs),
+    User(user::UserArgs),
     Acl(acl::AclArgs),
+    Quota(quota::QuotaArgs),
     Broker(broker::BrokerArgs),
+    Reassignment(reassignment::ReassignmentArgs),
     Quorum(quorum::QuorumArgs),
     Storage(storage::StorageArgs),
     Log(log::LogArgs),
@@ -124,6 +133,18 @@ impl SecurityArgs {
 pub const SERVER_LOG_FILTER: &str = "warn,openraft=error,gregor_requests=info,gregor_security=info";
 /// The timeout of an admin request.
 pub const ADMIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+
+/// Connects, and runs `action` under [`Session::watch`].
+fn with_session<T>(
+    bootstrap: &BootstrapArgs,
+    dependency: Dependency,
+    action: impl AsyncFnOnce(&Session) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    block_on_real(async {
+        let session = bootstrap.connect().await?;
+        session.watch(dependency, action(&session)).await
+    })
+}
 
 /// Returns the version string, which also shows how much of the simulator the program includes, and its cryptography.
 fn version(program: &Program) -> String {
@@ -182,6 +203,9 @@ pub fn run(program: &Program) -> Result<ExitCode, CliError> {
         Some(Command::Group(command)) => command.run(),
         Some(Command::Transaction(command)) => command.run(),
         Some(Command::Acl(command)) => command.run(),
+        Some(Command::User(command)) => command.run(),
+        Some(Command::Quota(command)) => command.run(),
+        Some(Command::Reassignment(command)) => command.run(),
         Some(Command::Verify(command)) => command.run(),
         Some(Command::Log(command)) => command.run(),
         Some(Command::Sim(command)) => command.run(program),

@@ -15,6 +15,7 @@ mod dump_log;
 mod get_offsets;
 mod metadata_quorum;
 mod options;
+mod reassign_partitions;
 mod server_start;
 mod server_stop;
 mod storage;
@@ -61,6 +62,7 @@ const TOOLS: &[&Tool] = &[
     &consumer_groups::TOOL,
     &transactions::TOOL,
     &get_offsets::TOOL,
+    &reassign_partitions::TOOL,
     &server_start::TOOL,
     &server_stop::TOOL,
     &storage::TOOL,

@@ -171,6 +171,14 @@ pub fn flag(format: OutputFormat, is_set: bool, [set, unset]: [&str; 2]) -> Valu
     }
 }
 
+/// Returns a size, if it is known, as a JSON number of bytes, or for a table with a unit.
+pub fn bytes(format: OutputFormat, size: Option<u64>) -> Value {
+    match format {
+        OutputFormat::Json => size.into(),
+        OutputFormat::Table => size.map(administration::text::format_bytes).into(),
+    }
+}
+
 /// Returns the JSON key of a table's heading.
 pub fn json_key(heading: &str) -> String {
     heading.to_lowercase().replace(['-', ' '], "_")

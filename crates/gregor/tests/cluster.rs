@@ -15,6 +15,8 @@ use std::{
 };
 use tempfile::TempDir;
 
+#[path = "cluster/administration.rs"]
+mod administration;
 #[path = "cluster/binary.rs"]
 mod binary;
 #[path = "cluster/bit_flips.rs"]
@@ -130,6 +132,10 @@ impl Drop for TestCluster {
 fn without_waiting(output: &[u8]) -> String {
     let output = String::from_utf8_lossy(output);
     output.split_inclusive('\n').filter(|line| !line.starts_with("gregor: waiting: ")).collect()
+}
+
+fn first_column(table: &str) -> Vec<&str> {
+    table.lines().filter_map(|line| line.split(' ').next()).collect()
 }
 
 /// The ports that tests have chosen. Tests run concurrently, and may bind them much later, or again after a restart.

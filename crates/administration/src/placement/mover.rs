@@ -1,17 +1,18 @@
-//! Carries out a plan of `gregor broker`, a few reassignments at a time.
+//! Carries out a plan, a few reassignments at a time.
 //!
 //! All state is in the cluster, so a run continues an interrupted one by planning again. For the same reason it cannot
-//! distinguish that run's reassignments from those of other tools: it waits for all, and throttles all.
+//! distinguish that run's reassignments from those of other tools: it waits for all that its goal covers, and
+//! throttles all.
 
 use super::{
-    PlacementError, PlacementSession,
+    PlacementError, PlacementGoal, PlacementSession,
     plan::PartitionMove,
-    survey::{self, PlacementGoal, PlacementSurvey, Reassignments},
+    survey::{self, DescribedPartitions, PlacementSurvey, Reassignments},
     throttle::ReplicationThrottle,
 };
 use crate::text::{brokers_named, format_bytes};
 use client::{
-    BrokerId, ClientError, ErrorCode, PartitionName,
+    BrokerId, ClientError, ErrorCode, LeaderEpoch, PartitionName, TopicId,
     admin::{Admin, ElectionType, Reassignment},
 };
 use collections::{SortedMap, SortedSet};
@@ -31,7 +32,7 @@ const PLANS_MAX: usize = 5;
 /// Once data moves, the command outlasts any outage.
 const FOREVER: Duration = Duration::MAX;
 
-/// One run of `drain` or `rebalance`.
+/// One run towards a goal.
 pub struct ReplicaMover<'a> {
     session: &'a PlacementSession,
     goal: &'a PlacementGoal,
@@ -40,6 +41,8 @@ pub struct ReplicaMover<'a> {
     throttle: ReplicationThrottle,
     /// The moves that the controller has accepted.
     pub started: Vec<PartitionMove>,
+    /// Those that are not known to have ended, each with the id of its topic and the leader epoch at its start.
+    watched: Vec<(PartitionMove, TopicId, LeaderEpoch)>,
     /// Why a move of the current plan was left out.
     obstacle: Option<String>,
 }
@@ -52,7 +55,7 @@ impl<'a> ReplicaMover<'a> {
         concurrency: usize,
         throttle: ReplicationThrottle,
     ) -> Self {
-        Self { session, goal, concurrency, throttle, started: Vec::new(), obstacle: None }
+        Self { session, goal, concurrency, throttle, started: Vec::new(), watched: Vec::new(), obstacle: None }
     }
 
     /// Executes the plan, and further ones until the goal is reached. Then elects the preferred leaders and removes
@@ -72,17 +75,20 @@ impl<'a> ReplicaMover<'a> {
             // The brokers learn of the last reassignment a moment after the controller.
             time::sleep(POLL_INTERVAL).await;
             let survey = session.retry(FOREVER, async || PlacementSurvey::take(session).await).await?;
+            self.check_not_cancelled(&survey.partitions)?;
             let (moves, finished) = match survey.plan(self.goal) {
                 Ok(moves) => (moves.clone(), self.check_finished(&survey, &moves)),
                 Err(error) => (Vec::new(), Err(error)),
             };
             let Err(unfinished) = finished else {
-                session.retry(FOREVER, async || elect_preferred(session, &survey).await).await?;
-                session.retry(FOREVER, async || self.throttle.remove(session).await).await?;
+                session.retry(FOREVER, async || elect_preferred(session, &survey, self.goal).await).await?;
+                // `gregor reassignment throttle` may have added settings meanwhile.
+                session.retry(FOREVER, async || self.throttle.adopt(session, &survey).await).await?;
+                session.retry(FOREVER, async || self.throttle.release(session).await).await?;
                 return Ok(survey);
             };
             if plans == PLANS_MAX {
-                session.retry(FOREVER, async || elect_preferred(session, &survey).await).await?;
+                session.retry(FOREVER, async || elect_preferred(session, &survey, self.goal).await).await?;
                 return Err(unfinished);
             }
             plans += 1;
@@ -97,18 +103,45 @@ impl<'a> ReplicaMover<'a> {
         Ok((running > 0).then(|| format!("the cluster continues with {}{throttled}", counted(running, "reassignment"))))
     }
 
+    fn count_covered(&self, running: &Reassignments) -> usize {
+        running.keys().filter(|tp| self.goal.covers(tp)).count()
+    }
+
+    /// Ends the run after a cancellation, which the next plan would undo. The removal of a replica raises the leader
+    /// epoch, which distinguishes a cancelled move from one that the describing broker has not heard of yet.
+    fn check_not_cancelled(&mut self, described: &DescribedPartitions) -> Result<(), PlacementError> {
+        for (change, topic_id, leader_epoch) in &self.watched {
+            if let Some((_, now)) = described.get(&change.tp).filter(|(id, _)| id == topic_id)
+                && now.leader_epoch > *leader_epoch
+                && change.adding().any(|id| !now.replicas.contains(&id))
+            {
+                return Err(PlacementError::Cancelled(change.tp.clone()));
+            }
+        }
+        // A move that only adds replicas has its final list from the start.
+        self.watched.retain(|(change, ..)| {
+            let now = described.get(&change.tp).map(|(_, now)| now);
+            now.is_some_and(|now| now.replicas != change.to || change.adding().any(|id| !now.isr.contains(&id)))
+        });
+        Ok(())
+    }
+
     fn check_finished(&self, survey: &PlacementSurvey, planned: &[PartitionMove]) -> Result<(), PlacementError> {
-        let partitions = planned.len() + survey.running.len();
+        let partitions = planned.len() + self.count_covered(&survey.running);
         if partitions > 0 {
             let cause = self.obstacle.as_deref().unwrap_or("the topics keep changing, so run the command again");
             return Err(PlacementError::Unfinished { partitions, cause: cause.to_owned() });
         }
-        self.goal.drained.iter().try_for_each(|id| survey.check_nothing_hidden(*id))
+        self.goal.drained().iter().try_for_each(|id| survey.check_nothing_hidden(*id))
     }
 
-    /// Returns when each move is complete or left out, and no reassignment is in progress.
-    async fn execute(&mut self, survey: &PlacementSurvey, mut pending: Vec<PartitionMove>) -> Result<(), ClientError> {
-        let (session, total) = (self.session, pending.len() + survey.running.len());
+    /// Returns when each move is complete or left out, and no reassignment that the goal covers is in progress.
+    async fn execute(
+        &mut self,
+        survey: &PlacementSurvey,
+        mut pending: Vec<PartitionMove>,
+    ) -> Result<(), PlacementError> {
+        let (session, total) = (self.session, pending.len() + self.count_covered(&survey.running));
         self.obstacle = None;
         let mut limited = SortedSet::new();
         let (mut reported_at, mut awaited) = (time::now(), None);
@@ -116,6 +149,11 @@ impl<'a> ReplicaMover<'a> {
             return Ok(());
         }
         loop {
+            let topics: SortedSet<String> =
+                self.watched.iter().map(|(change, ..)| change.tp.topic.to_string()).collect();
+            let topics = Vec::from_iter(topics);
+            let described = session.retry(FOREVER, async || survey::describe(session, &topics).await).await?;
+            self.check_not_cancelled(&described)?;
             let step = async || {
                 let live = survey::live_brokers(session).await?;
                 for id in &live - &limited {
@@ -124,7 +162,8 @@ impl<'a> ReplicaMover<'a> {
                 }
                 Ok::<_, ClientError>((self.advance(survey, &mut pending, &live).await?, live))
             };
-            let (running, live) = session.retry(FOREVER, step).await?;
+            let (mut running, live) = session.retry(FOREVER, step).await?;
+            running.retain(|tp, _| self.goal.covers(tp));
             if pending.is_empty() && running.is_empty() {
                 return Ok(());
             }
@@ -157,7 +196,8 @@ impl<'a> ReplicaMover<'a> {
         live: &SortedSet<BrokerId>,
     ) -> Result<Reassignments, ClientError> {
         let mut running = self.session.admin.list_partition_reassignments().await?;
-        let selected = select(pending, &running, &(live - &self.goal.drained), &self.goal.drained, self.concurrency);
+        let drained = self.goal.drained();
+        let selected = select(pending, &running, &(live - &drained), &drained, self.concurrency);
         let topics: SortedSet<String> = selected.iter().map(|change| change.tp.topic.to_string()).collect();
         let described = survey::describe(self.session, &Vec::from_iter(topics)).await?;
         let (mut batch, mut cancelled) = (Vec::new(), SortedMap::new());
@@ -189,11 +229,21 @@ impl<'a> ReplicaMover<'a> {
         }
         if !batch.is_empty() {
             let targets = batch.iter().map(|change| (change.tp.clone(), Some(change.to.clone()))).collect();
-            let mut outcomes = self.session.admin.move_replicas(&targets).await?;
+            let mut outcomes = match self.goal {
+                PlacementGoal::Factor(..) => self.session.admin.alter_partition_reassignments(&targets).await?,
+                PlacementGoal::Spread { .. } | PlacementGoal::Replicas(..) => {
+                    self.session.admin.move_replicas(&targets).await?
+                }
+            };
             for change in batch {
                 match outcomes.remove(&change.tp.to_string()).and_then(Result::err) {
                     Some(error) => self.obstacle = Some(format!("the controller rejected {}: {error}", change.tp)),
-                    None => self.started.push(change),
+                    None => {
+                        let (topic_id, now) = &described[&change.tp];
+                        self.watched.retain(|(earlier, ..)| earlier.tp != change.tp);
+                        self.watched.push((change.clone(), *topic_id, now.leader_epoch));
+                        self.started.push(change);
+                    }
                 }
             }
         }
@@ -278,10 +328,14 @@ async fn bytes_left(
 }
 
 /// Elects the preferred leaders: a reassignment leaves the leadership where it is if that replica stays. It covers all
-/// partitions, because those of an interrupted run are not known.
-async fn elect_preferred(session: &PlacementSession, survey: &PlacementSurvey) -> Result<(), ClientError> {
+/// partitions of the goal, because those of an interrupted run are not known.
+async fn elect_preferred(
+    session: &PlacementSession,
+    survey: &PlacementSurvey,
+    goal: &PlacementGoal,
+) -> Result<(), ClientError> {
     let misled = survey.partitions.iter().filter(|(_, (_, now))| now.leader != now.replicas.first().copied());
-    let misled: Vec<PartitionName> = misled.map(|(tp, _)| tp.clone()).collect();
+    let misled: Vec<PartitionName> = misled.map(|(tp, _)| tp.clone()).filter(|tp| goal.covers(tp)).collect();
     let is_harmless = |error: &ClientError| {
         matches!(error.code(), Some(ErrorCode::ElectionNotNeeded | ErrorCode::UnknownTopicOrPartition))
     };

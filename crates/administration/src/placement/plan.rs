@@ -8,6 +8,10 @@
 //! emptiest that it can reach, if necessary through others. The permitted replica sets of a partition are the bases of
 //! a matroid, so the counts are optimal once no such path remains. The cost grows linearly with the partitions.
 
+mod resize;
+
+pub(super) use resize::resize;
+
 use client::{BrokerId, PartitionName};
 use collections::{SortedMap, SortedSet};
 
@@ -30,7 +34,7 @@ pub struct PartitionMove {
     pub tp: PartitionName,
     /// The replicas on which the plan is based.
     pub from: Vec<BrokerId>,
-    /// As many replicas, preferred leader first.
+    /// The new replicas, preferred leader first.
     pub to: Vec<BrokerId>,
 }
 
@@ -38,6 +42,12 @@ impl PartitionMove {
     /// Returns the brokers that must copy the partition.
     pub fn adding(&self) -> impl Iterator<Item = BrokerId> {
         self.to.iter().copied().filter(|id| !self.from.contains(id))
+    }
+
+    /// Returns whether the move stops writes with `acks=all` until a new replica is in sync. A leader caps
+    /// `min.insync.replicas` at the number of replicas, which includes the new ones (`Partition.effectiveMinIsr`).
+    pub fn interrupts_writes(&self, min_isr: usize) -> bool {
+        self.from.len() < min_isr && self.adding().next().is_some()
     }
 }
 
@@ -73,6 +83,7 @@ pub fn plan(
         racks: racks.values().map(|rack| racks.values().take_while(|other| *other != rack).count()).collect(),
         replicas: original.iter().map(|replicas| replicas.iter().flatten().copied().collect()).collect(),
         original,
+        candidates: SortedMap::new(),
         scope,
     };
     layout.place();
@@ -118,9 +129,11 @@ struct Layout {
     topics: Vec<usize>,
     /// The rack of each broker.
     racks: Vec<usize>,
-    /// The replicas before the plan, with `None` for a drained broker.
+    /// The replicas before the plan, with `None` for one that the plan has to place.
     original: Vec<Vec<Option<usize>>>,
     replicas: Vec<Vec<usize>>,
+    /// The brokers to which some partitions are confined.
+    candidates: SortedMap<usize, Vec<usize>>,
     scope: PlanScope,
 }
 
@@ -171,8 +184,13 @@ impl Layout {
         }
     }
 
+    fn may_add(&self, partition: usize, broker: usize) -> bool {
+        !self.replicas[partition].contains(&broker)
+            && self.candidates.get(&partition).is_none_or(|candidates| candidates.contains(&broker))
+    }
+
     fn best_addition(&self, partition: usize, loads: &Loads) -> Option<usize> {
-        let others = (0..self.racks.len()).filter(|broker| !self.replicas[partition].contains(broker));
+        let others = (0..self.racks.len()).filter(|broker| self.may_add(partition, *broker));
         let of_topic = &loads.by_topic[self.topics[partition]];
         others.min_by_key(|broker| (self.in_rack_of(partition, *broker), of_topic[*broker], loads.totals[*broker]))
     }
@@ -207,13 +225,12 @@ impl Layout {
 
     /// Returns whether the holder `from` can pass the unit to `to` without harm to the spread over the racks.
     fn can_pass(&self, unit: Unit, partition: usize, from: usize, to: usize) -> bool {
-        let is_replica = self.replicas[partition].contains(&to);
         match unit {
-            Unit::Replica if is_replica => false,
+            Unit::Replica if !self.may_add(partition, to) => false,
             Unit::Replica => {
                 self.racks[from] == self.racks[to] || self.in_rack_of(partition, to) < self.in_rack_of(partition, from)
             }
-            Unit::Leader => is_replica && from != to,
+            Unit::Leader => self.replicas[partition].contains(&to) && from != to,
         }
     }
 

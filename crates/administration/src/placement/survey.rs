@@ -1,8 +1,8 @@
-//! The brokers, replicas and reassignments of a cluster at one time, from which `gregor broker` plans.
+//! The brokers, replicas and reassignments of a cluster at one time, on which a plan is based.
 
 use super::{
     PlacementError, PlacementSession,
-    plan::{self, PartitionMove, PlanScope, ReplicaAssignment},
+    plan::{PartitionMove, ReplicaAssignment},
 };
 use client::{
     BrokerId, ClientError, ErrorCode, PartitionName, TopicId,
@@ -20,14 +20,6 @@ pub type Reassignments = SortedMap<PartitionName, Reassignment>;
 
 /// Partitions, each with the id of its topic.
 pub type DescribedPartitions = SortedMap<PartitionName, (TopicId, PartitionDescription)>;
-
-/// What a command is to achieve.
-pub struct PlacementGoal {
-    /// The brokers that are to have no replicas.
-    pub drained: SortedSet<BrokerId>,
-    /// The replicas that may move.
-    pub scope: PlanScope,
-}
 
 /// The placement of all replicas, including those of internal topics.
 pub struct PlacementSurvey {
@@ -105,6 +97,12 @@ impl PlacementSurvey {
         self.size(&change.tp) * change.adding().count() as u64
     }
 
+    /// Returns the number of bytes by which the new replicas of a reassignment are behind the leader.
+    pub fn bytes_left(&self, tp: &PartitionName, reassignment: &Reassignment) -> u64 {
+        let copied = |id: BrokerId| self.logs.get(&id).and_then(|logs| logs.get(tp)).copied().unwrap_or_default();
+        reassignment.adding().map(|id| self.size(tp).saturating_sub(copied(id))).sum()
+    }
+
     /// Counts a broker's replicas, including those that a reassignment has yet to remove.
     pub fn replicas_on(&self, id: BrokerId) -> usize {
         self.partitions.values().filter(|(_, described)| described.replicas.contains(&id)).count()
@@ -134,20 +132,5 @@ impl PlacementSurvey {
     /// Returns the error for an id that is not that of a broker.
     pub fn no_such_broker(&self, id: BrokerId) -> PlacementError {
         PlacementError::NoSuchBroker { id, known: self.brokers.keys().copied().collect() }
-    }
-
-    /// Plans the moves that remain after the reassignments in progress.
-    ///
-    /// # Errors
-    /// Too few brokers remain, or one that is to keep its replicas is down: a reassignment would wait for it.
-    pub fn plan(&self, goal: &PlacementGoal) -> Result<Vec<PartitionMove>, PlacementError> {
-        let mut replicas = self.assignment.values().flatten();
-        if let Some(id) = replicas.find(|id| !self.is_live(**id) && !goal.drained.contains(*id)) {
-            let drain = goal.drained.iter().chain([id]).copied().collect();
-            return Err(PlacementError::BrokerDown { id: *id, replicas: self.replicas_on(*id), drain });
-        }
-        let remaining = self.brokers.iter().filter(|(id, broker)| !broker.is_fenced && !goal.drained.contains(*id));
-        let racks = remaining.map(|(id, broker)| (*id, broker.rack.clone())).collect();
-        Ok(plan::plan(&racks, &self.assignment, goal.scope)?)
     }
 }

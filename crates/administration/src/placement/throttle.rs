@@ -1,4 +1,4 @@
-//! The replication throttle of `gregor broker` (KIP-73): a rate on each broker, and on each topic the replicas that
+//! The replication throttle of gregor's commands (KIP-73): a rate on each broker, and on each topic the replicas that
 //! are being reassigned.
 //!
 //! The command writes its numbers with a leading zero, which brokers ignore. Thus a later run, also on another host,
@@ -15,8 +15,11 @@ use client::{
 use collections::{SortedMap, SortedSet};
 use metadata::config::{ConfigSource, values::parse_list};
 
-const RATE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-const REPLICA_KEYS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+/// A broker's rates: as a leader, and as a follower.
+pub const RATE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
+/// A topic's throttled replicas: the leaders, and the followers.
+pub const REPLICA_KEYS: [&str; 2] =
+    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 /// The number of topics in one DescribeConfigs request.
 const TOPICS_PER_REQUEST: usize = 500;
 
@@ -57,6 +60,8 @@ pub fn parse_rate(text: &str) -> Result<ThrottleRate, String> {
 pub struct ReplicationThrottle {
     /// The rate in bytes per second, if reassignments are throttled.
     pub rate: Option<u64>,
+    /// The brokers on which the user, or another tool, has set a rate.
+    pub with_own_rate: SortedSet<BrokerId>,
     /// The topics that may have entries, with those entries if they are certain.
     topics: SortedMap<String, Option<ReplicaLists>>,
     /// The rates that may be set.
@@ -72,12 +77,27 @@ impl ReplicationThrottle {
         requested: Option<ThrottleRate>,
     ) -> Result<Self, ClientError> {
         let mut found = Self::default();
-        for id in survey.brokers.keys().copied().filter(|id| survey.is_live(*id)) {
+        let earlier = found.adopt(session, survey).await?;
+        let is_interrupted = !found.topics.is_empty() || !survey.running.is_empty();
+        found.rate = requested.map_or(earlier.filter(|_| is_interrupted), |requested| requested.0);
+        Ok(found)
+    }
+
+    /// Takes over the settings that other runs have made, and returns their rate.
+    pub(super) async fn adopt(
+        &mut self,
+        session: &PlacementSession,
+        survey: &PlacementSurvey,
+    ) -> Result<Option<u64>, ClientError> {
+        let mut earlier = None;
+        for id in survey::live_brokers(session).await? {
             let configs = describe_broker(session, id).await?;
             for key in RATE_KEYS {
                 if let Some(rate) = broker_value(&configs, key).flatten().filter(|rate| is_marked(rate)) {
-                    found.rates.insert((id, key));
-                    found.rate = rate.parse().ok();
+                    self.rates.insert((id, key));
+                    earlier = rate.parse().ok();
+                } else if !self.may_change(&configs, id, key) {
+                    self.with_own_rate.insert(id);
                 }
             }
         }
@@ -85,13 +105,11 @@ impl ReplicationThrottle {
         for chunk in Vec::from_iter(topics).chunks(TOPICS_PER_REQUEST) {
             for (topic, lists) in describe_lists(session, chunk).await? {
                 if lists.iter().any(|list| parse_list(list).any(is_marked_entry)) {
-                    found.topics.insert(topic, None);
+                    self.topics.insert(topic, None);
                 }
             }
         }
-        let is_interrupted = !found.topics.is_empty() || !survey.running.is_empty();
-        found.rate = requested.map_or(found.rate.filter(|_| is_interrupted), |requested| requested.0);
-        Ok(found)
+        Ok(earlier)
     }
 
     /// Sets the rate on a broker, unless the user has set one there. Without a rate, removes that of an earlier run,
@@ -116,7 +134,7 @@ impl ReplicationThrottle {
 
     /// Makes the topics list exactly the replicas of these reassignments, besides the user's entries.
     pub async fn cover(&mut self, session: &PlacementSession, running: &Reassignments) -> Result<(), ClientError> {
-        let wanted = if self.rate.is_some() { replica_lists(running) } else { SortedMap::new() };
+        let wanted = if self.rate.is_some() { replica_lists(running, "0") } else { SortedMap::new() };
         let is_current = |topic: &String| self.topics.get(topic).map(Option::as_ref) == wanted.get(topic).map(Some);
         let stale: SortedSet<String> =
             wanted.keys().chain(self.topics.keys()).filter(|topic| !is_current(topic)).cloned().collect();
@@ -142,7 +160,7 @@ impl ReplicationThrottle {
 
     /// Removes all settings. A rate that stays on an unreachable broker only causes a warning, because it limits no
     /// replica of this command.
-    pub async fn remove(&mut self, session: &PlacementSession) -> Result<(), ClientError> {
+    async fn remove(&mut self, session: &PlacementSession) -> Result<(), ClientError> {
         self.cover(session, &Reassignments::new()).await?;
         let live = survey::live_brokers(session).await?;
         for id in self.rates.iter().map(|(id, _)| *id).collect::<SortedSet<_>>() {
@@ -192,11 +210,12 @@ fn broker_value<'a>(configs: &'a Configs, key: &str) -> Option<Option<&'a str>> 
 }
 
 /// Returns the entries by topic: any old replica may lead, and each new one follows (`ReassignPartitionsCommand`).
-fn replica_lists(running: &Reassignments) -> SortedMap<String, ReplicaLists> {
+/// Each number starts with `mark`.
+pub fn replica_lists(running: &Reassignments, mark: &str) -> SortedMap<String, ReplicaLists> {
     let mut topics: SortedMap<String, ReplicaLists> = SortedMap::new();
     for (tp, reassignment) in running.iter().filter(|(_, reassignment)| reassignment.adding().next().is_some()) {
         let [leaders, followers] = topics.entry(tp.topic.to_string()).or_default();
-        let entry = |id: BrokerId| format!("0{}:0{id}", tp.partition);
+        let entry = |id: BrokerId| format!("{mark}{}:{mark}{id}", tp.partition);
         leaders.extend(reassignment.sources.iter().copied().map(entry));
         followers.extend(reassignment.adding().map(entry));
     }

@@ -1,7 +1,7 @@
 //! `gregor config`: describes and alters the dynamic configuration of topics and brokers, and shows the configuration
 //! that a node would start with.
 
-use super::{BootstrapArgs, server};
+use super::{BootstrapArgs, server, with_session};
 use crate::environment;
 use crate::output::{self, CliError, OutputFormat};
 use crate::session::{Dependency, Session};
@@ -13,7 +13,6 @@ use metadata::config::{
     keys::{self, ConfigKey, ConfigScope},
 };
 use protocol::ids::BrokerId;
-use runtime::task::block_on_real;
 use serde_json::{Value, json};
 use std::{path::PathBuf, process::ExitCode};
 
@@ -166,18 +165,6 @@ fn warn_about_unused(properties: &Properties) {
         let advice = environment::replacement(&variable).map(|suggestion| format!("; did you mean {suggestion}?"));
         eprintln!("gregor: {variable}: environment variable has no effect{}", advice.unwrap_or_default());
     }
-}
-
-/// Connects, and runs `action` under [`Session::watch`].
-fn with_session<T>(
-    bootstrap: &BootstrapArgs,
-    dependency: Dependency,
-    action: impl AsyncFnOnce(&Session) -> Result<T, CliError>,
-) -> Result<T, CliError> {
-    block_on_real(async {
-        let session = bootstrap.connect().await?;
-        session.watch(dependency, action(&session)).await
-    })
 }
 
 /// Fails if the resource is a topic or a broker that does not exist.

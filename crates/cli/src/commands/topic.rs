@@ -4,6 +4,7 @@ mod repair;
 
 use super::{
     BootstrapArgs,
+    moves::MoveArgs,
     partition_table::{self, InternalTopics},
 };
 use crate::{
@@ -11,11 +12,14 @@ use crate::{
     session::{Dependency, Session},
     transaction_hints,
 };
-use administration::health::leaderless;
+use administration::{
+    health::{is_under_replicated, leaderless},
+    placement::PlacementGoal,
+};
 use clap::Subcommand;
 use client::{
-    ErrorCode, PartitionName,
-    admin::{Admin, AdminResults, ElectionType, NewTopic},
+    BrokerId, ErrorCode, PartitionName,
+    admin::{Admin, AdminResults, ElectionType, NewTopic, TopicDescription},
 };
 use collections::SortedMap;
 use protocol::ids::{Offset, PartitionIndex};
@@ -23,10 +27,10 @@ use runtime::task::block_on_real;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Create, list, describe, alter and delete topics, and elect their leaders
+/// Create, list, describe, alter and delete topics, move their partitions and elect their leaders
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic elect orders\n  gregor topic repair orders\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
+    after_help = "Examples:\n  gregor topic create orders -p 3 -r 3 --config min.insync.replicas=2\n  gregor topic describe orders -o json\n  gregor topic alter orders --partitions 6\n  gregor topic alter orders --replicas 3 --throttle 50MB\n  gregor topic reassign orders --partition 0 --to 3,1,2\n  gregor topic elect orders\n  gregor topic repair orders\n  gregor topic delete-records orders --partition 0 --before-offset 1000"
 )]
 pub struct TopicArgs {
     #[command(flatten)]
@@ -54,20 +58,46 @@ enum Command {
         #[arg(long = "config", value_name = "KEY=VALUE", value_parser = pair)]
         configs: Vec<(String, String)>,
     },
-    /// List topics
+    /// List the topics with their partition count, replication factor and health
     List,
     /// Show the leader, replicas and in-sync replicas of each partition, and any transaction that holds it back
     Describe {
         /// Topics to describe (default: all topics, with one line for the internal ones)
         names: Vec<String>,
     },
-    /// Increase a topic's partition count; existing records stay in their partitions
+    /// Add partitions to a topic, or change its replication factor
+    #[command(group = clap::ArgGroup::new("change").required(true))]
     Alter {
         /// Topic name
         name: String,
-        /// New total number of partitions
+        /// New total number of partitions; existing records stay in their partitions
+        #[arg(long, short, group = "change")]
+        #[arg(conflicts_with_all = ["dry_run", "throttle", "concurrency", "interrupt_writes"])]
+        partitions: Option<i32>,
+        /// New replication factor; spreads the replicas over the racks, and waits until they are in sync
+        #[arg(long, short, alias = "replication-factor", group = "change")]
+        replicas: Option<usize>,
+        /// Print the new replicas of each partition, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        options: MoveArgs,
+    },
+    /// Move a partition to other brokers, or change its preferred leader, and wait until that is done
+    Reassign {
+        /// Topic name
+        name: String,
+        /// Partition to move
         #[arg(long, short)]
-        partitions: i32,
+        partition: i32,
+        /// All its new replicas, preferred leader first
+        #[arg(long, required = true, value_name = "ID,..", value_delimiter = ',')]
+        to: Vec<i32>,
+        /// Print the move, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        options: MoveArgs,
     },
     /// Make the preferred replicas the leaders, or with --unclean give a leader to partitions that have none
     Elect {
@@ -124,7 +154,7 @@ impl Command {
     /// Returns `None` for a command that says itself what it waits for.
     fn dependency(&self) -> Option<Dependency> {
         Some(match self {
-            Self::Repair(_) => return None,
+            Self::Repair(_) | Self::Reassign { .. } | Self::Alter { partitions: None, .. } => return None,
             Self::List | Self::Describe { .. } => Dependency::Brokers,
             Self::Create { .. } | Self::Alter { .. } | Self::Elect { .. } | Self::Delete { .. } => {
                 Dependency::Controller
@@ -148,13 +178,20 @@ impl Command {
                 })
                 .await
             }
-            Self::List => {
-                let rows: Vec<Vec<String>> =
-                    admin.list_topics().await?.into_iter().map(|topic| vec![topic.name]).collect();
-                output::print_rows(format, &["TOPIC"], &rows)
-            }
+            Self::List => list(admin, format).await,
             Self::Describe { names } => describe(session, &names, format).await,
-            Self::Alter { name, partitions } => {
+            Self::Alter { name, partitions: None, replicas, dry_run, options } => {
+                session.watch(Dependency::Brokers, session.require_topic(&name, None)).await?;
+                let goal = PlacementGoal::Factor(name, replicas.expect("the group requires one of the two options"));
+                Box::pin(options.pursue(&goal, session, dry_run, format)).await
+            }
+            Self::Reassign { name, partition, to, dry_run, options } => {
+                let tp = PartitionName::new(&name, PartitionIndex(partition));
+                session.watch(Dependency::Brokers, session.require_topic(&name, Some(tp.partition))).await?;
+                let goal = PlacementGoal::Replicas(tp, to.into_iter().map(BrokerId).collect());
+                Box::pin(options.pursue(&goal, session, dry_run, format)).await
+            }
+            Self::Alter { name, partitions: Some(partitions), .. } => {
                 session.require_topic(&name, None).await?;
                 let outcomes = admin.create_partitions(&SortedMap::from([(name, partitions)]), false).await?;
                 report(session, format, outcomes, |name, ()| {
@@ -186,6 +223,35 @@ impl Command {
             }
         }
     }
+}
+
+/// Describes the topics that the user may see, except one that is deleted meanwhile.
+pub(super) async fn describe_all(admin: &Admin) -> Result<SortedMap<String, TopicDescription>, CliError> {
+    let names: Vec<String> = admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
+    let mut topics = SortedMap::new();
+    for (name, outcome) in admin.describe_topics(&names).await? {
+        match outcome {
+            Ok(topic) => drop(topics.insert(name, topic)),
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+            Err(error) => return Err(CliError::new(format!("topic {name}: {error}"))),
+        }
+    }
+    Ok(topics)
+}
+
+async fn list(admin: &Admin, format: OutputFormat) -> Result<(), CliError> {
+    let row = |(name, TopicDescription { partitions, .. }): (String, TopicDescription)| {
+        vec![
+            json!(name),
+            json!(partitions.len()),
+            // A partition that is being reassigned has its old and its new replicas.
+            json!(partitions.iter().map(|partition| partition.replicas.len()).min()),
+            json!(partitions.iter().filter(|partition| is_under_replicated(partition)).count()),
+            json!(partitions.iter().filter(|partition| partition.leader.is_none()).count()),
+        ]
+    };
+    let rows: Vec<_> = describe_all(admin).await?.into_iter().map(row).collect();
+    output::print_rows(format, &["TOPIC", "PARTITIONS", "REPLICATION-FACTOR", "UNDER-REPLICATED", "OFFLINE"], &rows)
 }
 
 /// Prints the result of a change for each topic, and fails if any has failed.

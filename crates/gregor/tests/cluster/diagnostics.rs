@@ -245,7 +245,7 @@ fn commands_print_numbers_seek_send_headers_and_clean_up() {
 
     run("verify --for 200ms -p 1").prints(0, "verify: ");
     run("verify --for 200ms -p 1 --topic evidence --keep").fails(0, "kept evidence");
-    assert_eq!(run("topic list").stdout, "TOPIC\nevidence\norders\n");
+    assert_eq!(super::first_column(&run("topic list").stdout), ["TOPIC", "evidence", "orders"]);
     assert_consumer_names_deleted_records(&nodes.folder);
 }
 

@@ -184,7 +184,13 @@ fn reset_offsets_supports_every_target_and_clamps_to_log_range() {
     assert!(ends[0] > 5 && ends[1] > 5 && ends[0] + ends[1] == 40, "{planned}");
     assert!(nodes.error_line("group describe g").contains("group g does not exist"), "a dry run changes nothing");
 
+    // A partition without a commit lags by what its log still has.
+    nodes.ok("group reset-offsets g --topic orders:1 --to-latest --execute");
+    let lags = nodes.json("group describe g");
+    assert_eq!(json!([lags[0]["current_offset"], lags[0]["lag"], lags[1]["lag"]]), json!([null, ends[0] - 3, 0]));
+
     assert_eq!(nodes.reset("g", "--topic orders --to-latest"), json!(ends));
+    assert_eq!(nodes.reset("g", "--all-topics --to-datetime 5h"), json!([3, 0]));
     assert_eq!(nodes.reset("g", "--all-topics --to-earliest"), json!([3, 0]));
     assert_eq!(nodes.reset("g", "--all-topics --shift-by 2"), json!([5, 2]));
     assert_eq!(nodes.reset("g", "--all-topics --to-offset 4"), json!([4, 4]));

@@ -17,7 +17,7 @@ use std::{
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gregor");
 
 /// Returns a shell in the cluster's directory, with `gregor` on its path and its own profiles.
-fn shell(nodes: &TestCluster, script: &str) -> Command {
+pub(super) fn shell(nodes: &TestCluster, script: &str) -> Command {
     let programs = Path::new(PROGRAM).parent().expect("the binary has a parent directory").display();
     let mut shell = Command::new("sh");
     shell.args(["-c", script]).current_dir(&nodes.folder).env("XDG_CONFIG_HOME", &nodes.folder);
@@ -32,19 +32,19 @@ fn run(nodes: &TestCluster, script: &str) -> (String, bool) {
     (without_waiting(&[out.stdout, out.stderr].concat()), out.status.success())
 }
 
-fn ok(nodes: &TestCluster, script: &str) -> String {
+pub(super) fn ok(nodes: &TestCluster, script: &str) -> String {
     let (output, is_success) = run(nodes, script);
     assert!(is_success, "{script}\n{output}");
     output
 }
 
-fn assert_fails_with(nodes: &TestCluster, script: &str, expected: &str) {
+pub(super) fn assert_fails_with(nodes: &TestCluster, script: &str, expected: &str) {
     let (output, is_success) = run(nodes, script);
     assert!(!is_success && output.lines().count() == 1 && output.contains(expected), "{script}\n{output}");
 }
 
 /// Repeats a script until it succeeds and prints `expected`, for a change that a broker applies after its response.
-fn wait_for(nodes: &TestCluster, script: &str, expected: &str) {
+pub(super) fn wait_for(nodes: &TestCluster, script: &str, expected: &str) {
     let attempt = |_| {
         let (output, is_success) = run(nodes, script);
         let is_done = is_success && output.contains(expected);

@@ -188,7 +188,10 @@ fn ready_waits_for_commits_and_reset_removes_everything_of_one_cluster_only() {
     served.call("POST /v1/nodes/all/kill", "");
     assert_eq!(served.call("POST /v1/reset", "")["faults"][0]["fired"], 1);
     assert_eq!(served.call("GET /v1/faults", "")["faults"], Value::Array(Vec::new()));
-    assert_eq!(served.gregor("topic list", ""), "TOPIC\n__consumer_offsets\n__transaction_state\n");
+    assert_eq!(
+        super::first_column(&served.gregor("topic list", "")),
+        ["TOPIC", "__consumer_offsets", "__transaction_state"]
+    );
     assert_eq!(served.gregor("group list -o json", ""), "[]\n");
     assert_eq!(other.gregor("consume orders --from-beginning --exit", ""), "other\n");
 }

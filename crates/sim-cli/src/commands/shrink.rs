@@ -12,13 +12,13 @@ use sim::{
     batch::{folder, minimize::Minimization, runner::ScenarioRunner, saving},
     loading,
     run::{FailureKind, RunOutcome},
-    scenario::Scenario,
+    scenario::{Scenario, TimeSpan},
     search::{
         driver, shrink,
         token::{ReplayToken, SimJob},
     },
 };
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode};
 
 /// How many times the minimized scenario must reproduce the failure.
 const CONFIRMATION_RUNS: usize = 3;

@@ -206,3 +206,44 @@ fn plan_fails_when_too_few_brokers_remain() {
     let error = plan(&racks(&[0; 2]), &striped("orders", 1, 3, 3), PlanScope::Drained).unwrap_err();
     assert_eq!(error, TooFewBrokers { tp: tp("orders", 0), replicas: 3, brokers: 2 });
 }
+
+fn listed(racks: &Racks) -> Vec<(BrokerId, Option<&str>)> {
+    racks.iter().map(|(id, rack)| (*id, rack.as_deref())).collect()
+}
+
+proptest! {
+    #[test]
+    fn resize_keeps_leader_and_uses_most_racks_with_fewest_copies(
+        (racks, before) in clusters(4..=8, 4, 0, 30),
+        factor in 1..=4usize,
+    ) {
+        let moves = resize(&listed(&racks), &before, |_, _| true, factor).unwrap();
+        prop_assert_eq!(moves.len(), before.values().filter(|replicas| replicas.len() != factor).count());
+        let spread = |ids: &[BrokerId]| ids.iter().map(|id| &racks[id]).collect::<SortedSet<_>>().len();
+        let rack_count = racks.values().collect::<SortedSet<_>>().len();
+        for change in moves {
+            let added = factor.saturating_sub(change.from.len());
+            prop_assert_eq!((change.to.len(), SortedSet::from_iter(&change.to).len()), (factor, factor));
+            prop_assert_eq!((change.to[0], change.adding().count()), (change.from[0], added));
+            prop_assert_eq!(spread(&change.to), (spread(&change.from) + added).min(factor).min(rack_count));
+        }
+    }
+}
+
+#[test]
+fn resize_leaves_topic_even() {
+    let racks = racks(&[0; 5]);
+    for (from, to) in [(1, 2), (1, 4), (3, 2), (5, 3)] {
+        let moves = resize(&listed(&racks), &striped("orders", 5, from, 5), |_, _| true, to).unwrap();
+        assert_eq!(counts(&racks, &moves.into_iter().map(|it| (it.tp, it.to)).collect(), to), [to; 5]);
+    }
+}
+
+#[test]
+fn resize_keeps_only_replicas_in_sync() {
+    let (racks, before) = (racks(&[1, 2, 2, 3]), striped("orders", 1, 3, 3));
+    let resized = |first_in_sync, factor| resize(&listed(&racks), &before, |_, id| id.0 >= first_in_sync, factor);
+    assert_eq!(resized(1, 2).unwrap()[0].to, [1, 2].map(BrokerId));
+    assert!(resized(1, 3).unwrap().is_empty());
+    assert!(resized(2, 2).is_err() && resized(1, 4).is_err() && resized(0, 5).is_err() && resized(0, 0).is_err());
+}

@@ -177,7 +177,7 @@ async fn print_states(
     let cluster = groups.admin.describe_cluster().await?;
     let address = |group: &GroupDescription| {
         let broker = cluster.brokers.iter().find(|broker| broker.broker_id == group.coordinator);
-        broker.map(|broker| format!("{}:{}", broker.host, broker.port))
+        broker.map(administration::text::endpoint)
     };
     let rows: Vec<Vec<Value>> = described
         .iter()

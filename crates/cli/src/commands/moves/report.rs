@@ -1,8 +1,8 @@
-//! What `gregor broker` prints about a plan and its result.
+//! What a command prints about a plan and its result.
 
 use crate::{
     logging::announce,
-    output::{self, CliError, OutputFormat, counted},
+    output::{self, CliError, OutputFormat, comma_list, counted},
 };
 use administration::{
     placement::{PartitionMove, PlacementGoal, PlacementSurvey, PlanScope, ReplicaAssignment},
@@ -46,12 +46,14 @@ impl PlacementReport<'_> {
         }
         output::print_rows(OutputFormat::Table, &BROKER_HEADINGS, &self.broker_rows())?;
         let copies = counted(self.moves.iter().map(|change| change.adding().count()).sum::<usize>(), "replica");
+        let removed: usize = self.moves.iter().map(|it| it.from.len().saturating_sub(it.to.len())).sum();
+        let removals = if removed > 0 { format!(", {removed} to delete") } else { String::new() };
         let leaders =
             counted(self.moves.iter().filter(|it| it.from.first() != it.to.first()).count(), "preferred leader");
         match self.moves.len() {
             0 => println!("\nno partition needs to change"),
             partitions => println!(
-                "\n{} to change: {copies} to copy ({}), {leaders} to replace",
+                "\n{} to change: {copies} to copy ({}){removals}, {leaders} to replace",
                 counted(partitions, "partition"),
                 format_bytes(self.bytes())
             ),
@@ -75,7 +77,11 @@ impl PlacementReport<'_> {
             ("left out, because you may not describe the topic", survey.hidden_partitions().into_iter().collect()),
             (
                 "left in fewer racks than before",
-                self.moves.iter().filter(|it| racks(&it.to) < racks(&it.from)).map(|it| &it.tp).collect(),
+                self.moves
+                    .iter()
+                    .filter(|it| racks(&it.to) < racks(&it.from).min(it.to.len()))
+                    .map(|it| &it.tp)
+                    .collect(),
             ),
             (
                 "without a leader, and unable to move",
@@ -125,19 +131,27 @@ impl PlacementReport<'_> {
 
 /// Prints that the goal is reached, and what to do next.
 pub fn print_conclusion(survey: &PlacementSurvey, goal: &PlacementGoal) {
-    if goal.drained.is_empty() {
+    match goal {
+        PlacementGoal::Spread { drained, .. } => print_spread(survey, drained),
+        PlacementGoal::Factor(topic, factor) => println!("topic {topic} has a replication factor of {factor}"),
+        PlacementGoal::Replicas(tp, replicas) => println!("the replicas of {tp} are {}", comma_list(replicas)),
+    }
+}
+
+fn print_spread(survey: &PlacementSurvey, drained: &SortedSet<BrokerId>) {
+    if drained.is_empty() {
         println!("replicas and preferred leaders are as even as racks and replication factors allow");
         return;
     }
-    println!("no replica is left on {}", brokers_named(&goal.drained));
-    let ids = goal.drained.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
-    let rebalanced = survey.plan(&PlacementGoal { drained: goal.drained.clone(), scope: PlanScope::All });
+    println!("no replica is left on {}", brokers_named(drained));
+    let ids = drained.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+    let rebalanced = survey.plan(&PlacementGoal::Spread { drained: drained.clone(), scope: PlanScope::All });
     if rebalanced.is_ok_and(|moves| !moves.is_empty()) {
         println!("the other brokers can be more even: `gregor broker drain {ids} --rebalance`");
     }
-    if goal.drained.iter().any(|id| survey.is_live(*id)) {
+    if drained.iter().any(|id| survey.is_live(*id)) {
         println!("a running broker gets replicas of new topics: stop it, then run `gregor broker unregister {ids}`");
-    } else if goal.drained.iter().any(|id| survey.brokers.contains_key(id)) {
+    } else if drained.iter().any(|id| survey.brokers.contains_key(id)) {
         println!("next: `gregor broker unregister {ids}`");
     }
 }

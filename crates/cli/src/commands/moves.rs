@@ -1,0 +1,126 @@
+//! What the commands that move replicas share: they print a plan, check it, and wait until it is carried out.
+
+mod min_isr;
+mod report;
+
+use crate::{
+    logging::announce,
+    output::{CliError, OutputFormat},
+    session::{Dependency, Session},
+};
+use administration::{
+    placement::{
+        self, PlacementGoal, PlacementSession, PlacementSurvey, ReplicaMover, ReplicationThrottle, ThrottleRate,
+    },
+    text::format_bytes,
+};
+use report::PlacementReport;
+use runtime::task;
+use std::num::NonZeroUsize;
+
+/// The exit code after a signal: 128 plus the number of `SIGINT`.
+const INTERRUPTED: u8 = 130;
+/// An unthrottled copy of this size takes one fetch, so it interrupts writes no longer than a leader election does.
+const BRIEF_COPY_BYTES: u64 = 1 << 20;
+
+// Not a doc comment, which clap would show as the description of each command that has these options.
+#[derive(clap::Args)]
+pub struct MoveArgs {
+    /// Bytes per second that each broker may send and receive for the moves, such as 50MB, or none (default: the rate
+    /// of an interrupted run, or none)
+    #[arg(long, value_name = "RATE", value_parser = placement::parse_rate)]
+    throttle: Option<ThrottleRate>,
+    /// Number of replicas that each broker copies at a time
+    #[arg(long, value_name = "COUNT", default_value = "10")]
+    concurrency: NonZeroUsize,
+    /// Also copy a partition that has fewer replicas than min.insync.replicas; writes with acks=all fail meanwhile
+    #[arg(long)]
+    interrupt_writes: bool,
+}
+
+/// Returns the session's clients in the form that moves replicas.
+pub fn placement_session(session: &Session) -> PlacementSession {
+    PlacementSession { cluster: session.cluster.clone(), admin: session.admin.clone(), announce }
+}
+
+/// Surveys the replicas, and says what that waits for.
+pub async fn survey(session: &Session) -> Result<PlacementSurvey, CliError> {
+    let placement = placement_session(session);
+    let take = async || PlacementSurvey::take(&placement).await;
+    let survey = async { Ok(placement.retry(session.timeout, take).await?) };
+    Box::pin(session.watch(Dependency::Brokers, survey)).await
+}
+
+impl MoveArgs {
+    /// Prints the plan for a goal and, unless this is a dry run, carries it out.
+    pub async fn pursue(
+        &self,
+        goal: &PlacementGoal,
+        session: &Session,
+        is_dry_run: bool,
+        format: OutputFormat,
+    ) -> Result<(), CliError> {
+        let survey = &survey(session).await?;
+        goal.drained().into_iter().try_for_each(|id| survey.require_broker(id))?;
+        let moves = survey.plan(goal)?;
+        let bytes: u64 = moves.iter().map(|change| survey.bytes_to_copy(change)).sum();
+        let is_brief = bytes <= BRIEF_COPY_BYTES && self.throttle.is_none() && survey.running.is_empty();
+        Box::pin(min_isr::check(&session.admin, &moves, self.interrupt_writes || is_brief, is_dry_run)).await?;
+        let mut after = survey.assignment.clone();
+        after.extend(moves.iter().map(|change| (change.tp.clone(), change.to.clone())));
+        let preview = PlacementReport { survey, moves: &moves, after: &after };
+        match format {
+            OutputFormat::Table => preview.print_tables(is_dry_run)?,
+            OutputFormat::Json if is_dry_run => preview.print_json(true)?,
+            OutputFormat::Json => {}
+        }
+        preview.warn();
+        if is_dry_run {
+            if !moves.is_empty() {
+                let advice =
+                    if matches!(goal, PlacementGoal::Spread { .. }) { "add --execute" } else { "omit --dry-run" };
+                announce(tracing::Level::INFO, &format!("nothing was changed: {advice} to apply the plan"));
+            }
+            return Ok(());
+        }
+        let placement = placement_session(session);
+        let find = async || ReplicationThrottle::find(&placement, survey, self.throttle).await;
+        let throttle = placement.retry(session.timeout, find).await?;
+        if let Some(rate) = throttle.rate.filter(|_| self.throttle.is_none()).map(format_bytes) {
+            let message = format!("keeping the throttle of an interrupted run, {rate}/s: --throttle replaces it");
+            announce(tracing::Level::INFO, &message);
+        }
+        let mut mover = ReplicaMover::new(&placement, goal, self.concurrency.get(), throttle);
+        let last = match until_signal(Box::pin(mover.run(survey, moves))).await {
+            Ok(last) => last,
+            Err(error) => return Err(Box::pin(abandon(&mut mover, error)).await),
+        };
+        if format == OutputFormat::Json {
+            return PlacementReport { survey, moves: &mover.started, after: &last.assignment }.print_json(false);
+        }
+        report::print_conclusion(&last, goal);
+        Ok(())
+    }
+}
+
+/// Runs `work`, or fails at SIGINT or SIGTERM.
+async fn until_signal<T, E: Into<CliError>>(work: impl Future<Output = Result<T, E>>) -> Result<T, CliError> {
+    runtime::select! {
+        signal = task::termination_requested() => {
+            signal?;
+            Err(CliError { message: "interrupted".into(), code: INTERRUPTED })
+        }
+        result = work => result.map_err(Into::into),
+    }
+}
+
+/// Cleans up after a run that ended early, and adds to its error what is left in the cluster.
+async fn abandon(mover: &mut ReplicaMover<'_>, error: CliError) -> CliError {
+    let left = match until_signal(mover.abandon()).await {
+        Ok(None) => return error,
+        Ok(Some(left)) => left,
+        Err(cause) => format!("reassignments and their throttle may remain ({cause})"),
+    };
+    let message = format!("{error}; {left}: run the command again to finish, or `gregor reassignment cancel`");
+    CliError { message, ..error }
+}

@@ -1,0 +1,159 @@
+//! `gregor reassignment`: lists, throttles and cancels the partition reassignments in progress, whichever tool has
+//! started them.
+
+use super::{
+    BootstrapArgs,
+    moves::{self, placement_session},
+};
+use crate::{
+    output::{self, CliError, OutputFormat, counted},
+    session::{Dependency, Session},
+};
+use administration::{
+    consumer_groups::TopicScope,
+    placement::{self, PlacementSurvey, RATE_KEYS, ReplicationThrottle, ThrottleRate},
+    text::format_bytes,
+};
+use clap::Subcommand;
+use client::ErrorCode;
+use collections::SortedMap;
+use runtime::task::block_on_real;
+use serde_json::json;
+use std::process::ExitCode;
+
+/// List, throttle and cancel the partition reassignments in progress
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  gregor topic reassign orders --partition 0 --to 3,1\n  gregor reassignment list\n  gregor reassignment throttle 50MB\n  gregor reassignment cancel orders:0"
+)]
+pub struct ReassignmentArgs {
+    #[command(flatten)]
+    bootstrap: BootstrapArgs,
+    /// Output format
+    #[arg(long, short, value_enum, default_value = "table", global = true)]
+    output: OutputFormat,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// List the reassignments, with the bytes that they have yet to copy
+    List,
+    /// Change the rate of the reassignments
+    Throttle {
+        /// Bytes per second that each broker may send and receive for them, such as 50MB, or none
+        #[arg(value_parser = placement::parse_rate)]
+        rate: ThrottleRate,
+    },
+    /// Cancel reassignments, which deletes their new replicas, and remove their throttle
+    Cancel {
+        /// Topics, each optionally with a list of partitions (default: all reassignments)
+        #[arg(value_name = "TOPIC[:PARTITION,..]", value_parser = TopicScope::parse)]
+        topics: Vec<TopicScope>,
+    },
+}
+
+impl ReassignmentArgs {
+    /// Runs the selected `gregor reassignment` subcommand.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        block_on_real(async move {
+            let session = self.bootstrap.connect().await?;
+            let survey = moves::survey(&session).await?;
+            let work = async {
+                match self.command {
+                    Command::List => list(&survey, self.output),
+                    Command::Throttle { rate } => throttle(&session, &survey, rate, self.output).await,
+                    Command::Cancel { topics } => cancel(&session, &survey, &topics, self.output).await,
+                }
+            };
+            session.watch(Dependency::Controller, Box::pin(work)).await
+        })?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn list(survey: &PlacementSurvey, format: OutputFormat) -> Result<(), CliError> {
+    let mut rows = Vec::new();
+    for (tp, reassignment) in &survey.running {
+        let now = survey.partitions.get(tp).map(|(_, now)| now).filter(|now| now.leader.is_some());
+        let awaited = reassignment.target.iter().filter(|id| now.is_none_or(|now| !now.isr.contains(id)));
+        rows.push(vec![
+            json!(&*tp.topic),
+            json!(tp.partition.0),
+            json!(reassignment.sources),
+            json!(reassignment.target),
+            json!(Vec::from_iter(awaited)),
+            output::bytes(format, now.map(|_| survey.bytes_left(tp, reassignment))),
+        ]);
+    }
+    output::print_rows(format, &["TOPIC", "PARTITION", "FROM", "TO", "WAITING-FOR", "BYTES-LEFT"], &rows)
+}
+
+async fn throttle(
+    session: &Session,
+    survey: &PlacementSurvey,
+    rate: ThrottleRate,
+    format: OutputFormat,
+) -> Result<(), CliError> {
+    if survey.running.is_empty() && rate.0.is_some() {
+        return Err(CliError::new("no reassignment is in progress: give --throttle to the command that starts one"));
+    }
+    let placement = placement_session(session);
+    let mut throttle = ReplicationThrottle::find(&placement, survey, Some(rate)).await?;
+    if let Some(id) = throttle.with_own_rate.first() {
+        return Err(CliError::new(format!(
+            "broker {id} has a rate from another tool: change it with that tool, or first run `gregor config delete \
+             {} --broker {id}`",
+            RATE_KEYS.join(" ")
+        )));
+    }
+    for id in survey.brokers.keys().copied().filter(|id| survey.is_live(*id)) {
+        throttle.limit(&placement, id).await?;
+    }
+    let running = throttle.release(&placement).await?;
+    match (format, rate.0.map(format_bytes)) {
+        (OutputFormat::Json, _) => output::print_json(&json!({ "reassignments": running, "rate": rate.0 }))?,
+        (OutputFormat::Table, None) => println!("removed the throttle"),
+        (OutputFormat::Table, Some(rate)) => {
+            println!("throttled {} to {rate}/s on each broker", counted(running, "reassignment"));
+            println!("unless a command waits for the end, run `gregor reassignment throttle none` afterwards");
+        }
+    }
+    Ok(())
+}
+
+/// Cancels the reassignments of these topics, or else all. The throttle stays on one that cannot be cancelled.
+async fn cancel(
+    session: &Session,
+    survey: &PlacementSurvey,
+    topics: &[TopicScope],
+    format: OutputFormat,
+) -> Result<(), CliError> {
+    let (mut cancelled, mut failures) = (Vec::new(), Vec::new());
+    let mut selected = Vec::from_iter(survey.running.keys().filter(|_| topics.is_empty()).cloned());
+    for scope in topics {
+        let partitions = scope.select(survey.running.keys());
+        let idle = partitions.iter().find(|tp| !survey.running.contains_key(*tp)).map(ToString::to_string);
+        if let Some(name) = idle.or_else(|| partitions.is_empty().then(|| scope.topic.clone())) {
+            return Err(CliError::new(format!("{name} is not being reassigned: see `gregor reassignment list`")));
+        }
+        selected.extend(partitions);
+    }
+    let targets: SortedMap<_, _> = selected.into_iter().map(|tp| (tp, None)).collect();
+    for (tp, outcome) in session.admin.alter_partition_reassignments(&targets).await? {
+        match outcome {
+            Ok(()) => cancelled.push(tp),
+            Err(error) if error.code() == Some(ErrorCode::NoReassignmentInProgress) => {}
+            Err(error) => failures.push(CliError::new(format!("partition {tp}: {error}"))),
+        }
+    }
+    let placement = placement_session(session);
+    let mut throttle = ReplicationThrottle::find(&placement, survey, None).await?;
+    throttle.release(&placement).await?;
+    match format {
+        OutputFormat::Table => println!("cancelled {}", counted(cancelled.len(), "reassignment")),
+        OutputFormat::Json => output::print_json(&json!({ "cancelled": cancelled }))?,
+    }
+    output::report_failures(failures)
+}
