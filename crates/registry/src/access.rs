@@ -1,0 +1,107 @@
+//! Decides which requests the registry serves.
+//!
+//! - It has no pages, so it refuses whatever a page has made a browser send.
+//! - A site can point its own name at this host (DNS rebinding). Without a password, `Host` must therefore be a name
+//!   that no site can own.
+//! - The password is that of basic authentication (RFC 7617), which Confluent's clients take from the URL.
+
+use crate::error::{ApiError, Code};
+use axum::http::{HeaderMap, header, uri::Authority};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use runtime::http::origin::is_from_other_site;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+const USER: &str = "gregor";
+/// The domains that public DNS never has: RFC 6761, RFC 6762 and ICANN's resolution 2024.07.29.06.
+const PRIVATE_DOMAINS: [&str; 3] = ["localhost", "local", "internal"];
+
+/// What one listener requires of a request.
+pub(crate) struct AccessPolicy {
+    address: SocketAddr,
+    password: Option<String>,
+}
+
+impl AccessPolicy {
+    pub(crate) fn new(address: SocketAddr, password: Option<&str>) -> Self {
+        Self { address, password: password.map(str::to_owned) }
+    }
+
+    /// Returns the address for clients on this host. It avoids `localhost`, where another program could listen on IPv6.
+    pub(crate) fn url(&self) -> String {
+        let mut address = self.address;
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        match &self.password {
+            Some(password) => format!("http://{USER}:{}@{address}", utf8_percent_encode(password, NON_ALPHANUMERIC)),
+            None => format!("http://{address}"),
+        }
+    }
+
+    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<(), ApiError> {
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        if is_from_other_site(headers) || headers.contains_key(header::ORIGIN) {
+            return Err(Code::Forbidden.with("The registry serves no requests of web pages"));
+        }
+        match &self.password {
+            Some(password) if !is_authorized(text(header::AUTHORIZATION), password) => Err(Code::Unauthorized
+                .with("The registry needs the user gregor and its password: use the whole URL that gregor printed")),
+            None if !self.admits_host(text(header::HOST)) => Err(Code::Forbidden
+                .with("The header Host may name another site: use an IP address, or give the registry a password")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Another machine of the network can claim a private name, so those count only if it could connect anyway.
+    fn admits_host(&self, host: &str) -> bool {
+        let Ok(authority) = host.parse::<Authority>() else { return false };
+        let name = authority.host().trim_matches(['[', ']']).to_ascii_lowercase();
+        let is_private = name.rsplit_once('.').is_none_or(|(_, domain)| PRIVATE_DOMAINS.contains(&domain));
+        name == "localhost" || name.parse::<IpAddr>().is_ok() || (is_private && !self.address.ip().is_loopback())
+    }
+}
+
+/// Takes the same time wherever the passwords differ.
+fn is_authorized(given: &str, password: &str) -> bool {
+    let expected = format!("Basic {}", STANDARD.encode(format!("{USER}:{password}")));
+    let difference = given.bytes().zip(expected.bytes()).fold(0, |bits, (one, other)| bits | (one ^ other));
+    given.len() == expected.len() && std::hint::black_box(difference) == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(address: &str, password: Option<&str>, headers: &[(&str, &str)]) -> u16 {
+        let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+        let checked = AccessPolicy::new(address.parse().unwrap(), password).check(&headers);
+        checked.map_or_else(|error| error.code.status(), |()| 200)
+    }
+
+    #[test]
+    fn policy_refuses_pages_and_names_that_a_site_can_own() {
+        for (host, expected) in [
+            ("localhost:1", [200, 200]),
+            ("[::1]:1", [200, 200]),
+            ("schema-registry:1", [403, 200]),
+            ("host.docker.internal", [403, 200]),
+            ("localhost.example.com", [403, 403]),
+            ("example.com.", [403, 403]),
+            ("", [403, 403]),
+        ] {
+            assert_eq!(["127.0.0.1:1", "0.0.0.0:1"].map(|at| status(at, None, &[("host", host)])), expected, "{host}");
+        }
+        for page in [("origin", "http://localhost:2"), ("origin", "null"), ("sec-fetch-site", "cross-site")] {
+            assert_eq!(status("0.0.0.0:1", None, &[("host", "localhost"), page]), 403);
+        }
+    }
+
+    #[test]
+    fn policy_requires_whole_password() {
+        for (given, expected) in [("", 401), ("gregor:secre", 401), ("gregor:secrets", 401), ("gregor:secret", 200)] {
+            let basic = format!("Basic {}", STANDARD.encode(given));
+            assert_eq!(status("127.0.0.1:1", Some("secret"), &[("authorization", &basic)]), expected, "{given}");
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Pure. The calls that return and list schemas, subjects and versions.
+
+use super::{
+    Call, Outcome, reply,
+    request::{unqualified, version_number},
+};
+use crate::{
+    TOPIC,
+    error::{ApiError, Code},
+    record::{Version, merged},
+};
+use client::Uuid;
+use collections::SortedSet;
+use schemas::Format;
+use serde_json::{Value, json};
+
+/// The last is the spelling of Confluent's Python client.
+const DELETION_FILTERS: [&str; 3] = ["deleted", "deletedOnly", "deleted_only"];
+
+impl<'a> Call<'a> {
+    /// Returns the versions of a subject, which exists only while it has one.
+    pub(super) fn existing(&self, subject: &str, with_deleted: bool) -> Result<Vec<&'a Version>, ApiError> {
+        let versions = self.state.versions(subject, with_deleted);
+        if versions.is_empty() { Err(ApiError::subject_not_found(subject)) } else { Ok(versions) }
+    }
+
+    /// Returns the version that `at` names in a path.
+    pub(super) fn find(&self, subject: &str, at: &str, with_deleted: bool) -> Result<&'a Version, ApiError> {
+        let number = version_number(at)?;
+        let versions = self.existing(subject, with_deleted)?.into_iter();
+        let matching = versions.filter(|version| number.is_none_or(|number| version.number == number));
+        let found = matching.max_by_key(|version| (!version.is_deleted, version.number));
+        found.ok_or_else(|| Code::VersionNotFound.with(format!("Version {at} not found.")))
+    }
+
+    pub(super) fn describe(&self, version: &Version) -> Result<Value, ApiError> {
+        let mut head = json!({"subject": version.subject, "version": version.number, "id": version.id});
+        if version.is_deleted {
+            head["deleted"] = true.into();
+        }
+        Ok(merged(head, self.describe_schema(version)?))
+    }
+
+    fn describe_schema(&self, version: &Version) -> Result<Value, ApiError> {
+        let definition = &*version.definition;
+        let mut described = merged(json!({"guid": version.guid}), json!(definition));
+        match (self.request.text("format").map(str::to_ascii_lowercase).as_deref(), definition.format) {
+            (Some("serialized"), Format::Protobuf) => {
+                described["schema"] = self.state.parse(definition)?.serialized().into();
+            }
+            (None | Some("default" | "serialized"), _) => {}
+            (Some("resolved"), _) if definition.references.is_empty() => {}
+            (Some(other), _) => return Err(ApiError::unsupported(format!("format={other}"))),
+        }
+        Ok(described)
+    }
+
+    /// Returns the versions, at least one, that have the id or guid `name`.
+    fn uses(&self, name: &str, is_use: impl Fn(&Version) -> bool) -> Result<Vec<&'a Version>, ApiError> {
+        // This parameter only selects the context.
+        unqualified(self.request.text("subject").unwrap_or_default())?;
+        let uses: Vec<_> = self.state.all_versions().filter(|version| is_use(version)).collect();
+        let first = uses.first().ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {name} not found")))?;
+        match uses.iter().find(|other| other.definition != first.definition) {
+            Some(other) => Err(Code::Store.with(format!(
+                "Another program has written two schemas as {name} to {TOPIC}: delete version {} of '{}' or version {} \
+                 of '{}' permanently",
+                first.number, first.subject, other.number, other.subject
+            ))),
+            None => Ok(uses),
+        }
+    }
+
+    fn uses_of_id(&self, text: &str) -> Result<Vec<&'a Version>, ApiError> {
+        let id = text.parse().ok();
+        self.uses(text, |version| Some(version.id) == id)
+    }
+
+    fn uses_of_guid(&self, text: &str) -> Result<Vec<&'a Version>, ApiError> {
+        let guid = Uuid::parse_str(text).ok();
+        self.uses(text, |version| Some(version.guid) == guid)
+    }
+
+    pub(super) fn get_by_id(&self, id: &str) -> Outcome {
+        self.request.accept(&["subject", "format", "fetchMaxId"])?;
+        let mut described = self.describe_schema(self.uses_of_id(id)?[0])?;
+        if self.request.flag("fetchMaxId")? {
+            described["maxId"] = self.state.id_max().into();
+        }
+        reply(described)
+    }
+
+    pub(super) fn get_by_guid(&self, guid: &str) -> Outcome {
+        self.request.accept(&["format"])?;
+        reply(self.describe_schema(self.uses_of_guid(guid)?[0])?)
+    }
+
+    pub(super) fn get_version(&self, subject: &str, at: &str) -> Outcome {
+        self.request.accept(&["deleted", "format"])?;
+        reply(self.describe(self.find(subject, at, self.request.flag("deleted")?)?)?)
+    }
+
+    pub(super) fn list_ids(&self, guid: &str) -> Outcome {
+        let ids: SortedSet<i32> = self.uses_of_guid(guid)?.iter().map(|version| version.id).collect();
+        self.request.page(&[], ids.into_iter().map(|id| json!({"context": ".", "id": id})).collect())
+    }
+
+    pub(super) fn list_uses(&self, id: &str, show: fn(&Version) -> Value) -> Outcome {
+        let with_deleted = self.request.flag("deleted")?;
+        let uses = self.uses_of_id(id)?.into_iter().filter(|version| with_deleted || !version.is_deleted);
+        self.request.page(&["subject", "deleted"], uses.map(show).collect())
+    }
+
+    pub(super) fn list_referrers(&self, subject: &str, at: &str) -> Outcome {
+        let referrers = self.state.referrers(self.find(subject, at, true)?, self.request.flag("deleted")?);
+        let ids: SortedSet<i32> = referrers.iter().map(|version| version.id).collect();
+        self.request.page(&["deleted"], ids.into_iter().map(Value::from).collect())
+    }
+
+    /// Returns a test of whether to list something, given whether it is soft deleted.
+    fn deletion_filter(&self) -> Result<impl Fn(bool) -> bool, ApiError> {
+        let [also, only, only_of_python] = DELETION_FILTERS.map(|name| self.request.flag(name));
+        let (also, only) = (also?, only? || only_of_python?);
+        Ok(move |is_deleted| if is_deleted { also || only } else { !only })
+    }
+
+    /// Confluent's Python client sends the prefix as `subject`.
+    fn versions_with_prefix(&self) -> Result<Vec<&'a Version>, ApiError> {
+        let prefix = unqualified(self.request.text("subjectPrefix").or(self.request.text("subject")).unwrap_or(""))?;
+        Ok(self.state.all_versions().filter(|version| version.subject.starts_with(prefix)).collect())
+    }
+
+    pub(super) fn list_subjects(&self) -> Outcome {
+        let (versions, is_listed) = (self.versions_with_prefix()?, self.deletion_filter()?);
+        let subjects = versions.chunk_by(|one, other| one.subject == other.subject);
+        let listed = subjects.filter(|versions| is_listed(versions.iter().all(|version| version.is_deleted)));
+        let names = listed.map(|versions| json!(versions[0].subject)).collect();
+        self.request.page(&[&DELETION_FILTERS[..], &["subjectPrefix", "subject"]].concat(), names)
+    }
+
+    pub(super) fn list_versions(&self, subject: &str) -> Outcome {
+        let is_listed = self.deletion_filter()?;
+        let listed = self.existing(subject, is_listed(true))?.into_iter().filter(|it| is_listed(it.is_deleted));
+        self.request.page(&DELETION_FILTERS, listed.map(|version| json!(version.number)).collect())
+    }
+
+    pub(super) fn list_schemas(&self) -> Outcome {
+        let (mut versions, is_listed) = (self.versions_with_prefix()?, self.deletion_filter()?);
+        versions.retain(|version| is_listed(version.is_deleted));
+        if self.request.flag("latestOnly")? {
+            let subjects = versions.chunk_by(|one, other| one.subject == other.subject);
+            versions = subjects.filter_map(|versions| versions.last().copied()).collect();
+        }
+        let described = versions.into_iter().map(|version| self.describe(version)).collect::<Result<_, _>>()?;
+        self.request.page(&["subjectPrefix", "deleted", "latestOnly"], described)
+    }
+}

@@ -1,0 +1,199 @@
+//! Pure. Registers, imports and looks up a schema, and chooses its id, guid and version.
+//!
+//! Unlike in Confluent's registry, an id or a guid belongs to its schema for ever, and an import replaces no version.
+
+use super::{Call, Outcome, change, reply, request};
+use crate::{
+    error::{ApiError, Code},
+    record::{Definition, Mode, RECORD_BYTES_MAX, Record, Version, VersionReference},
+};
+use client::Uuid;
+use schemas::{Format, REFERENCES_MAX, Schema};
+use serde::Deserialize;
+use std::sync::Arc;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SchemaBody {
+    schema: Option<String>,
+    schema_type: Option<String>,
+    references: Option<Vec<VersionReference>>,
+    id: Option<i32>,
+    guid: Option<Uuid>,
+    version: Option<i32>,
+    deleted: Option<bool>,
+}
+
+/// The valid schema in a request, and what the request wants it to be registered as.
+pub(super) struct Candidate {
+    pub(super) schema: Schema,
+    definition: Arc<Definition>,
+    id: Option<i32>,
+    guid: Option<Uuid>,
+    number: Option<i32>,
+    is_deleted: bool,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn candidate(&self, subject: &str) -> Result<Candidate, ApiError> {
+        // A body may be a version as a registry has returned it.
+        let fields = ["schema", "schemaType", "references", "id", "guid", "version", "deleted", "subject", "ts"];
+        let body: SchemaBody = self.request.body(&fields)?;
+        let text = body.schema.ok_or_else(|| ApiError::invalid_schema("write it as a string in the field 'schema'"))?;
+        let format = body.schema_type.filter(|name| !name.is_empty()).map_or(Ok(Format::Avro), |name| name.parse());
+        let references = self.pin(body.references.unwrap_or_default())?;
+        let mut definition = Definition { format: format.map_err(ApiError::invalid_schema)?, references, text };
+        let schema = self.state.parse(&definition)?;
+        if self.request.flag("normalize")? || self.state.config(&Some(subject.to_owned())).normalize == Some(true) {
+            definition.text = schema.normalized().to_owned();
+            definition.references.sort();
+            definition.references.dedup();
+        } else {
+            definition.text = schema.canonical().to_owned();
+        }
+        // Clients send 0 or -1 for none.
+        let [id, number] = [body.id, body.version].map(|given| given.filter(|given| *given > 0));
+        let is_deleted = body.deleted == Some(true);
+        Ok(Candidate { schema, definition: Arc::new(definition), id, guid: body.guid, number, is_deleted })
+    }
+
+    /// Replaces the version -1 with the latest.
+    fn pin(&self, mut references: Vec<VersionReference>) -> Result<Vec<VersionReference>, ApiError> {
+        if references.len() > REFERENCES_MAX {
+            return Err(ApiError::invalid_schema(format!("it has more than {REFERENCES_MAX} references")));
+        }
+        for reference in &mut references {
+            reference.subject = request::subject(&reference.subject)?.to_owned();
+            if reference.version == -1 {
+                reference.version = self.state.versions(&reference.subject, false).last().map_or(-1, |it| it.number);
+            }
+        }
+        Ok(references)
+    }
+
+    fn is_same(&self, version: &Version, candidate: &Candidate) -> bool {
+        let (stored, given) = (&version.definition, &candidate.definition);
+        let is_comparable =
+            !version.is_canonical && (stored.format, &stored.references) == (given.format, &given.references);
+        stored == given || (is_comparable && self.state.parse(stored).is_ok_and(|it| it.canonical() == given.text))
+    }
+
+    pub(super) fn look_up(&self, subject: &str) -> Outcome {
+        self.request.accept(&["normalize", "deleted", "format"])?;
+        let versions = self.existing(subject, self.request.flag("deleted")?)?;
+        let candidate = self.candidate(subject)?;
+        let found = versions.into_iter().rfind(|version| self.is_same(version, &candidate));
+        reply(self.describe(found.ok_or_else(|| Code::SchemaNotFound.with("Schema not found"))?)?)
+    }
+
+    /// A schema that the subject has already is no change, so serializers keep working in every mode.
+    pub(super) fn register(&self, subject: &str) -> Outcome {
+        self.request.accept(&["normalize", "format"])?;
+        let candidate = self.candidate(subject)?;
+        if let Some(version) = self.registered(subject, &candidate) {
+            return reply(self.describe(version)?);
+        }
+        let is_import = self.check_mode(subject, &candidate)?;
+        if !is_import {
+            self.check_references(&candidate.definition)?;
+            self.check_compatible(subject, &candidate.schema)?;
+        }
+        let number = self.choose_number(subject, candidate.number, is_import)?;
+        let (id, guid) = (self.choose_id(&candidate)?, self.choose_guid(&candidate)?);
+        let Candidate { definition, is_deleted, .. } = candidate;
+        let subject = subject.to_owned();
+        let version = Version { subject, number, id, guid, definition, is_canonical: true, is_deleted };
+        let (described, record) = (self.describe(&version)?, Record::Version(version));
+        let (key, value) = record.encode();
+        if key.len() + value.map_or(0, |value| value.len()) > RECORD_BYTES_MAX {
+            let message = format!("The schema needs more than {RECORD_BYTES_MAX} bytes: split it with references");
+            return Err(Code::SchemaTooLarge.with(message));
+        }
+        change(described, vec![record])
+    }
+
+    fn registered(&self, subject: &str, candidate: &Candidate) -> Option<&'a Version> {
+        self.state.versions(subject, true).into_iter().rfind(|version| {
+            version.is_deleted == candidate.is_deleted
+                && candidate.id.is_none_or(|id| id == version.id)
+                && candidate.guid.is_none_or(|guid| guid == version.guid)
+                && candidate.number.is_none_or(|number| number == version.number)
+                && self.is_same(version, candidate)
+        })
+    }
+
+    /// Returns whether this is an import.
+    fn check_mode(&self, subject: &str, candidate: &Candidate) -> Result<bool, ApiError> {
+        let scope = Some(subject.to_owned());
+        self.check_writable(&scope)?;
+        let is_import = self.state.mode(&scope) == Mode::Import;
+        let problem = match is_import {
+            true if candidate.id.is_none() => "is not in read-write mode: an import needs an id above 0",
+            false if candidate.id.is_some() || candidate.guid.is_some() || candidate.is_deleted => {
+                "is not in import mode: leave out id, guid and deleted"
+            }
+            _ => return Ok(is_import),
+        };
+        Err(Code::NotPermitted.with(format!("Subject {subject} {problem}")))
+    }
+
+    fn check_references(&self, definition: &Definition) -> Result<(), ApiError> {
+        let mut targets = definition.references.iter().filter_map(|it| self.state.version(&it.subject, it.version));
+        targets.find(|target| target.is_deleted).map_or(Ok(()), |Version { subject, number, .. }| {
+            Err(ApiError::invalid_schema(format!("it refers to version {number} of '{subject}', which is deleted")))
+        })
+    }
+
+    fn choose_number(&self, subject: &str, wanted: Option<i32>, is_import: bool) -> Result<i32, ApiError> {
+        let next = self.state.versions(subject, true).last().map_or(Some(1), |last| last.number.checked_add(1));
+        match wanted {
+            Some(_) if !is_import && wanted != next => {
+                Err(ApiError::invalid_schema("Version is not one more than previous version"))
+            }
+            Some(number) if self.state.version(subject, number).is_some() => Err(Code::NotPermitted
+                .with(format!("Subject {subject} has another version {number}: delete that permanently first"))),
+            _ => {
+                wanted.or(next).ok_or_else(|| Code::NotPermitted.with(format!("Subject {subject} has no version left")))
+            }
+        }
+    }
+
+    /// Returns a version of any subject with the same schema, and with the id that the request wants.
+    fn twin(&self, candidate: &Candidate) -> Option<&'a Version> {
+        let is_twin =
+            |it: &&Version| it.definition == candidate.definition && candidate.id.is_none_or(|id| id == it.id);
+        self.state.all_versions().find(is_twin)
+    }
+
+    /// Returns whether another schema has, or has had, an id and a guid that match.
+    fn is_taken(&self, definition: &Definition, matches: impl Fn(i32, Uuid) -> bool) -> bool {
+        self.state.all_versions().any(|it| matches(it.id, it.guid) && *it.definition != *definition)
+            || self.state.used_ids().iter().any(|(id, used)| matches(*id, used.guid) && !used.is_of(definition))
+    }
+
+    fn choose_id(&self, candidate: &Candidate) -> Result<i32, ApiError> {
+        let id = candidate.id.or_else(|| Some(self.twin(candidate)?.id)).or(self.state.id_max().checked_add(1));
+        let id =
+            id.ok_or_else(|| Code::NotPermitted.with("An import has taken the highest id: only imports remain"))?;
+        if self.is_taken(&candidate.definition, |other, _| other == id) {
+            let message = format!("Overwrite new schema with id {id} is not permitted: it belongs to another schema");
+            return Err(Code::NotPermitted.with(message));
+        }
+        Ok(id)
+    }
+
+    /// The guid is the hash, as in Confluent's registry, unless another schema has that: `{"type":"string"}` is both
+    /// Avro and JSON Schema.
+    fn choose_guid(&self, candidate: &Candidate) -> Result<Uuid, ApiError> {
+        let known = self.twin(candidate).map(|twin| twin.guid);
+        let mut guid = known.or(candidate.guid).unwrap_or_else(|| candidate.definition.hash());
+        while self.is_taken(&candidate.definition, |_, other| other == guid) {
+            guid = Uuid::from_u128(guid.as_u128().wrapping_add(1));
+        }
+        match candidate.guid {
+            Some(wanted) if wanted != guid => Err(Code::IdDoesNotMatch
+                .with(format!("The guid {wanted} belongs to another schema, or the id has another guid"))),
+            _ => Ok(guid),
+        }
+    }
+}

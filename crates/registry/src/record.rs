@@ -1,0 +1,261 @@
+//! Pure. The records of `_schemas`, in the JSON of Confluent's `SchemaRegistryKey` and `SchemaRegistryValue`.
+//!
+//! Each record that gregor writes holds the whole state of its key, so compaction changes nothing. Those that Confluent
+//! does not have are of the type `NOOP`, which it skips.
+
+use crate::error::{ApiError, Code};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use client::Uuid;
+use collections::SortedMap;
+use schemas::Format;
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// The most bytes of a key and its value, so that their batch is within Kafka's default `max.message.bytes`.
+pub(crate) const RECORD_BYTES_MAX: usize = 1_000_000;
+
+/// The subject to which a setting applies, or `None` for the default of all subjects.
+pub(crate) type Scope = Option<String>;
+
+/// Which versions must be able to read each other's records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum CompatibilityLevel {
+    None,
+    #[default]
+    Backward,
+    BackwardTransitive,
+    Forward,
+    ForwardTransitive,
+    Full,
+    FullTransitive,
+}
+
+/// Which changes are allowed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum Mode {
+    #[default]
+    Readwrite,
+    Readonly,
+    /// As the default, it also applies to the subjects that have a mode.
+    ReadonlyOverride,
+    /// The client chooses ids and versions, and compatibility is not checked.
+    Import,
+}
+
+/// The configuration of a [`Scope`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Config {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) normalize: Option<bool>,
+    #[serde(rename = "compatibilityLevel", skip_serializing_if = "Option::is_none")]
+    pub(crate) level: Option<CompatibilityLevel>,
+}
+
+impl Config {
+    pub(crate) fn or(self, fallback: Self) -> Self {
+        Self { normalize: self.normalize.or(fallback.normalize), level: self.level.or(fallback.level) }
+    }
+}
+
+/// The version that a schema means by `name`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct VersionReference {
+    pub(crate) name: String,
+    pub(crate) subject: String,
+    pub(crate) version: i32,
+}
+
+/// What an id stands for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Definition {
+    #[serde(rename = "schemaType", default)]
+    pub(crate) format: Format,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) references: Vec<VersionReference>,
+    #[serde(rename = "schema")]
+    pub(crate) text: String,
+}
+
+impl Definition {
+    /// Returns the hash of Confluent's `Schema.updateHash`, which leaves out the format.
+    pub(crate) fn hash(&self) -> Uuid {
+        let mut bytes = self.text.clone().into_bytes();
+        for VersionReference { name, subject, version } in &self.references {
+            bytes.extend([name.as_bytes(), subject.as_bytes(), &version.to_be_bytes()].concat());
+        }
+        Uuid::from_bytes(md5::compute(bytes).0)
+    }
+}
+
+/// One version of a subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Version {
+    pub(crate) subject: String,
+    pub(crate) number: i32,
+    pub(crate) id: i32,
+    pub(crate) guid: Uuid,
+    pub(crate) definition: Arc<Definition>,
+    /// Whether the text is known to be in gregor's canonical form, which differs from Confluent's.
+    pub(crate) is_canonical: bool,
+    /// Whether it is soft deleted.
+    pub(crate) is_deleted: bool,
+}
+
+/// What remains of an id after a hard deletion, so that no other schema ever gets it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UsedId {
+    pub(crate) guid: Uuid,
+    #[serde(rename = "schemaType")]
+    pub(crate) format: Format,
+    pub(crate) hash: Uuid,
+}
+
+impl UsedId {
+    pub(crate) fn of(version: &Version) -> Self {
+        Self { guid: version.guid, format: version.definition.format, hash: version.definition.hash() }
+    }
+
+    pub(crate) fn is_of(&self, definition: &Definition) -> bool {
+        self.format == definition.format && self.hash == definition.hash()
+    }
+}
+
+/// One change. A value of `None` is a tombstone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Record {
+    Version(Version),
+    VersionTombstone(String, i32),
+    Config(Scope, Option<Config>),
+    Mode(Scope, Option<Mode>),
+    UsedId(i32, UsedId),
+}
+
+/// What a reader finds at an offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LogEntry {
+    Change(Record),
+    /// Confluent's soft deletion of the versions up to this one.
+    DeleteSubject(String, i32),
+    /// Confluent's hard deletion of the soft deleted versions.
+    ClearSubject(Scope),
+    Nothing,
+}
+
+impl Record {
+    /// Returns the key and the value. Compaction compares the bytes of keys, so their fields have Confluent's order.
+    pub(crate) fn encode(&self) -> (String, Option<String>) {
+        let of_version =
+            |subject, number| json!({"keytype": "SCHEMA", "subject": subject, "version": number, "magic": 1});
+        let of_scope = |kind, scope| json!({"keytype": kind, "subject": scope, "magic": 0});
+        let (key, value) = match self {
+            Self::Version(Version { subject, number, id, guid, definition, is_canonical, is_deleted }) => {
+                let mut head = json!({"subject": subject, "version": number, "id": id, "deleted": is_deleted});
+                if *is_canonical {
+                    head["md5"] = STANDARD.encode(guid).into();
+                }
+                (of_version(subject, number), Some(merged(head, json!(**definition))))
+            }
+            Self::VersionTombstone(subject, number) => (of_version(subject, number), None),
+            Self::Config(scope, config) => {
+                (of_scope("CONFIG", scope), config.map(|config| merged(json!({"subject": scope}), json!(config))))
+            }
+            Self::Mode(scope, mode) => (of_scope("MODE", scope), mode.map(|it| json!({"subject": scope, "mode": it}))),
+            Self::UsedId(id, used) => (json!({"keytype": "NOOP", "magic": 0, "usedId": id}), Some(json!(used))),
+        };
+        (key.to_string(), value.map(|value| value.to_string()))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct StoredKey {
+    keytype: String,
+    subject: Scope,
+    version: Option<i32>,
+    used_id: Option<i32>,
+}
+
+#[derive(Deserialize)]
+struct StoredVersion {
+    id: i32,
+    md5: Option<String>,
+    #[serde(default)]
+    deleted: bool,
+}
+
+#[derive(Deserialize)]
+struct StoredMode {
+    mode: Mode,
+}
+
+#[derive(Deserialize)]
+struct StoredDeletion {
+    version: i32,
+}
+
+impl LogEntry {
+    /// A record without a registry's key is nothing, as for Confluent. A feature that gregor lacks is an error.
+    pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, ApiError> {
+        let Ok(StoredKey { keytype, subject, version, used_id }) = serde_json::from_slice(key) else {
+            return Ok(Self::Nothing);
+        };
+        if value.is_some() && subject.as_ref().is_some_and(|subject| subject.starts_with(":.")) {
+            return Err(ApiError::unsupported("contexts"));
+        }
+        Ok(Self::Change(match (keytype.as_str(), subject, version.or(used_id), value) {
+            ("SCHEMA", Some(subject), Some(number), None) => Record::VersionTombstone(subject, number),
+            ("SCHEMA", Some(subject), Some(number), Some(value)) => decode_version(subject, number, value)?,
+            ("CONFIG", scope, _, value) => {
+                Record::Config(scope, value.map(|it| stored(it, &["compatibilityLevel", "normalize"])).transpose()?)
+            }
+            ("MODE", scope, _, value) => {
+                Record::Mode(scope, value.map(|it| stored::<StoredMode>(it, &["mode"])).transpose()?.map(|it| it.mode))
+            }
+            ("NOOP", _, Some(id), Some(value)) => Record::UsedId(id, stored(value, &["guid", "schemaType", "hash"])?),
+            ("NOOP", ..) | (.., None) => return Ok(Self::Nothing),
+            ("DELETE_SUBJECT", Some(subject), _, Some(value)) => {
+                return Ok(Self::DeleteSubject(subject, stored::<StoredDeletion>(value, &["version"])?.version));
+            }
+            ("CLEAR_SUBJECT", scope, ..) => return Ok(Self::ClearSubject(scope)),
+            _ => return Err(ApiError::unsupported(format!("this key of the type {keytype}"))),
+        }))
+    }
+}
+
+fn decode_version(subject: String, number: i32, value: &[u8]) -> Result<Record, ApiError> {
+    let fields = ["version", "id", "guid", "md5", "schemaType", "references", "schema", "deleted"];
+    let StoredVersion { id, md5, deleted } = stored(value, &fields)?;
+    let definition: Arc<Definition> = Arc::new(stored(value, &fields)?);
+    // Confluent stores the hash only along with metadata.
+    let guid = md5.and_then(|md5| Uuid::from_slice(&STANDARD.decode(md5).ok()?).ok());
+    let (is_canonical, guid) = (guid.is_some(), guid.unwrap_or_else(|| definition.hash()));
+    Ok(Record::Version(Version { subject, number, id, guid, definition, is_canonical, is_deleted: deleted }))
+}
+
+fn stored<T: DeserializeOwned>(value: &[u8], fields: &[&str]) -> Result<T, ApiError> {
+    parse_object(value, &[fields, &["subject", "offset", "ts"]].concat())
+}
+
+/// Parses a JSON object. A field that is not among `fields` must be null, because it would have no effect.
+pub(crate) fn parse_object<T: DeserializeOwned>(bytes: &[u8], fields: &[&str]) -> Result<T, ApiError> {
+    let malformed = |error| Code::BadRequest.with(format!("Malformed JSON object: {error}"));
+    let given: SortedMap<String, Option<IgnoredAny>> = serde_json::from_slice(bytes).map_err(malformed)?;
+    match given.iter().find(|(name, value)| value.is_some() && !fields.contains(&name.as_str())) {
+        Some((name, _)) => Err(ApiError::unsupported(format!("the field '{name}'"))),
+        None => serde_json::from_slice(bytes).map_err(malformed),
+    }
+}
+
+/// Returns an object with the fields of both.
+pub(crate) fn merged(mut first: Value, second: Value) -> Value {
+    if let (Value::Object(first), Value::Object(second)) = (&mut first, second) {
+        first.extend(second);
+    }
+    first
+}
