@@ -91,6 +91,8 @@ type Cluster struct {
 	ClientProperties     string `json:"client_properties"`
 	LibrdkafkaProperties string `json:"librdkafka_properties"`
 	Nodes                []Node `json:"nodes"`
+	// The path of the file that Kafka.SchemaRegistryURL reads.
+	SchemaRegistryURLFile string `json:"schema_registry_url_file"`
 }
 
 // Node is a broker, a controller, or both.

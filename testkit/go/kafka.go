@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -116,6 +117,16 @@ func milliseconds(duration time.Duration) int {
 // Brokers returns BootstrapServers as a list.
 func (k *Kafka) Brokers() []string {
 	return strings.Split(k.BootstrapServers, ",")
+}
+
+// SchemaRegistryURL returns the URL of the schema registry. With TLS or SASL, it has a user and a password.
+func (k *Kafka) SchemaRegistryURL() string {
+	k.t.Helper()
+	address, err := os.ReadFile(k.Cluster().SchemaRegistryURLFile)
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	return string(address)
 }
 
 // Cluster returns the addresses of the cluster and the present state of its nodes.

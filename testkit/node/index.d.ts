@@ -57,6 +57,8 @@ export interface TestCluster {
   readonly bootstrapServers: string
   /** The brokers' addresses, as a list. */
   readonly brokers: string[]
+  /** The URL of the schema registry. With TLS or SASL, it has a user and a password. */
+  readonly schemaRegistryUrl: string
   /** Returns the addresses of the cluster and the present state of its nodes. */
   cluster(): Promise<ClusterDescription>
   /** Creates a topic whose name is `prefix` with a unique suffix, waits until it has leaders, and returns the name. */
@@ -196,6 +198,8 @@ export interface ClusterDescription {
   clientProperties: string | null
   /** With TLS or SASL, the path of a file of `key=value` lines for librdkafka. */
   librdkafkaProperties: string | null
+  /** The path of a file with the URL of the schema registry. */
+  schemaRegistryUrlFile: string
   securityProtocol: 'PLAINTEXT' | 'SSL' | 'SASL_PLAINTEXT' | 'SASL_SSL'
   nodes: NodeDescription[]
 }

@@ -3,6 +3,7 @@
 
 const { AsyncLocalStorage } = require('node:async_hooks')
 const { randomBytes } = require('node:crypto')
+const { readFileSync } = require('node:fs')
 const { clearTimeout, setTimeout } = require('node:timers')
 const { GregorError, camelCase, clusterFor, lock, send } = require('./cluster')
 
@@ -98,6 +99,10 @@ class TestCluster {
     this.#lease = lease
     this.bootstrapServers = lease.cluster.bootstrapServers
     this.brokers = this.bootstrapServers.split(',')
+  }
+
+  get schemaRegistryUrl() {
+    return readFileSync(this.#lease.cluster.schemaRegistryUrlFile, 'utf8')
   }
 
   cluster() {

@@ -76,6 +76,8 @@ pub struct Cluster {
     pub client_properties: Option<PathBuf>,
     /// With TLS or SASL, a file of `key=value` lines for librdkafka.
     pub librdkafka_properties: Option<PathBuf>,
+    /// A file with the URL of the schema registry.
+    pub schema_registry_url_file: PathBuf,
     /// `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
     pub security_protocol: String,
     /// The brokers and the controllers.

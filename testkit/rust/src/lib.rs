@@ -191,6 +191,12 @@ impl Kafka {
         self.bootstrap_servers().split(',').map(String::from).collect()
     }
 
+    /// Returns the URL of the schema registry. With TLS or SASL, it has a user and a password.
+    #[track_caller]
+    pub fn schema_registry_url(&self) -> String {
+        std::fs::read_to_string(&self.cluster.schema_registry_url_file).expect("a running cluster has this file")
+    }
+
     /// Returns the addresses of the cluster and the present state of its nodes.
     #[track_caller]
     pub fn cluster(&self) -> Cluster {

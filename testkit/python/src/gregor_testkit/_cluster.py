@@ -163,6 +163,11 @@ class Cluster:
         """Stops the cluster and removes its data, if `start` started it."""
         self._cleanup.close()
 
+    @property
+    def schema_registry_url(self) -> str:
+        """The URL of the schema registry. With TLS or SASL, it has a user and a password."""
+        return Path(self._description["schema_registry_url_file"]).read_text()
+
     def client_config(self) -> dict[str, str]:
         """Returns the configuration of a confluent-kafka client: the addresses, and any TLS and SASL settings."""
         path = self._description["librdkafka_properties"]

@@ -180,6 +180,16 @@ public final class Gregor implements AutoCloseable {
         return description.get("bootstrap_servers").text();
     }
 
+    /** Returns the URL of the schema registry. With TLS or SASL, it has a user and a password. */
+    public String schemaRegistryUrl() {
+        String path = description.get("schema_registry_url_file").text();
+        try {
+            return Files.readString(Path.of(path));
+        } catch (IOException error) {
+            throw new GregorException("cannot read " + path, error);
+        }
+    }
+
     /** Returns a new map with the configuration of a Kafka client: the addresses, and any TLS and SASL settings. */
     public Map<String, Object> clientProperties() {
         Properties file = new Properties();
