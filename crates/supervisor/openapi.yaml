@@ -162,7 +162,7 @@ paths:
     post:
       operationId: reset
       summary: Heal the cluster, and remove all topics, groups, offsets, faults and recorded requests
-      description: Aborts open transactions. The ports, the users, the ACLs, the quotas and the brokers' configs stay.
+      description: Aborts open transactions. The ports, the schemas, the users, the ACLs, the quotas and the brokers' configs stay.
       responses:
         "200": { $ref: "#/components/responses/Faults" }
         default: { $ref: "#/components/responses/Error" }
@@ -278,7 +278,7 @@ components:
     Cluster:
       type: object
       description: Also the line that `gregor test --serve` prints.
-      required: [bootstrap_servers, http, directory, environment, client_properties, librdkafka_properties, nodes]
+      required: [bootstrap_servers, http, directory, environment, client_properties, librdkafka_properties, schema_registry_url_file, nodes]
       properties:
         bootstrap_servers: { type: string, examples: ["localhost:21092,localhost:21099"] }
         http: { type: string, examples: ["http://localhost:21090"] }
@@ -289,6 +289,11 @@ components:
           { type: [string, "null"], description: "With TLS or SASL, the path of a properties file for Java clients." }
         librdkafka_properties:
           { type: [string, "null"], description: "With TLS or SASL, the path of a file of `key=value` lines for librdkafka." }
+        schema_registry_url_file:
+          type: string
+          description: >-
+            The path of a file with the URL of the schema registry. With TLS or SASL that URL has a password, so
+            `environment` lacks `SCHEMA_REGISTRY_URL`.
         security_protocol: { type: string, enum: [PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL] }
         nodes:
           type: array

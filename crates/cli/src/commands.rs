@@ -31,6 +31,7 @@ mod profile;
 mod quorum;
 mod quota;
 mod reassignment;
+mod schema_registry;
 pub mod server;
 mod sim;
 pub mod storage;
@@ -75,6 +76,7 @@ const HEADINGS: [(&str, &str); 4] = [
 enum Command {
     Cluster(cluster::ClusterArgs),
     Console(console::ConsoleArgs),
+    SchemaRegistry(schema_registry::SchemaRegistryArgs),
     Sim(sim::SimArgs),
     Test(test::TestArgs),
     Verify(verify::VerifyArgs),
@@ -194,6 +196,7 @@ pub fn run(program: &Program) -> Result<ExitCode, CliError> {
         Some(Command::Storage(command)) => command.run(),
         Some(Command::Cluster(command)) => command.run(program),
         Some(Command::Console(command)) => command.run(),
+        Some(Command::SchemaRegistry(command)) => command.run(),
         Some(Command::Broker(command)) => command.run(),
         Some(Command::Quorum(command)) => command.run(),
         Some(Command::Topic(command)) => command.run(),

@@ -112,6 +112,7 @@ const OWN_VARIABLES: &[&str] = &[
     "GREGOR_LOG",
     "GREGOR_LOG_FORMAT",
     "GREGOR_PASSWORD_FILE",
+    supervisor::schema_registry::PORT_VARIABLE,
 ];
 
 /// Returns whether this is a `GREGOR_*` variable that has no effect.

@@ -48,6 +48,8 @@ mod mutation;
 mod process;
 #[path = "cluster/scenarios.rs"]
 mod scenarios;
+#[path = "cluster/schema_registry.rs"]
+mod schema_registry;
 #[path = "cluster/security.rs"]
 mod security;
 #[path = "cluster/supervision.rs"]
@@ -143,9 +145,9 @@ static CHOSEN_PORTS: Mutex<SortedSet<u16>> = Mutex::new(SortedSet::new());
 
 /// Returns a base port at which all ports of a cluster are free: each node's client, inter-broker, controller and HTTP
 /// ports, a dedicated controller's HTTP port, the listening ports 100 higher that nodes use behind a proxy, and the
-/// ports of the console and the control API. Even a cluster of one broker may have three dedicated controllers.
+/// ports of the supervisor. Even a cluster of one broker may have three dedicated controllers.
 fn free_ports(nodes: u16) -> u16 {
-    let offsets = [-1i16, 0, 1, 99, 100, 101, 550, 551, 552, 553];
+    let offsets = [-1i16, 0, 1, 99, 100, 101, 549, 550, 551, 552, 553];
     let ports_at = |base: u16| {
         (0..nodes.max(3))
             .flat_map(move |node| offsets.map(|offset| (base + 1_000 * node).saturating_add_signed(offset)))

@@ -303,7 +303,8 @@ impl LocalCluster {
     /// Returns the files and directories of the cluster, ending with the one that makes it a cluster.
     fn own_paths(&self) -> Vec<PathBuf> {
         let credentials = self.security.is_enabled().then_some(credentials::DIRECTORY);
-        let of_supervisor = [detached::LOG_FILE, detached::CONSOLE_FILE, detached::ADDRESS_FILE];
+        let of_supervisor =
+            [detached::LOG_FILE, detached::CONSOLE_FILE, crate::schema_registry::URL_FILE, detached::ADDRESS_FILE];
         let others = credentials.into_iter().chain(of_supervisor).chain([STATE_FILE]);
         self.nodes.iter().map(|node| self.node_folder(node.id)).chain(others.map(|it| self.folder.join(it))).collect()
     }

@@ -61,10 +61,8 @@ impl SupervisorLock {
         let contents =
             SupervisorAddress { address: address.to_owned(), pid: detached.is_some().then(std::process::id) };
         if let Some(DetachedProcess { console }) = detached {
-            // The URL's token stands for the cluster's credentials. No other user has ever been able to open this file.
-            let mut private = tempfile::NamedTempFile::new_in(&self.1)?;
-            private.write_all(console.unwrap_or_default().as_bytes())?;
-            private.persist(self.1.join(CONSOLE_FILE)).map_err(|failure| failure.error)?;
+            // The URL's token stands for the cluster's credentials.
+            files::write_secret(&self.1, CONSOLE_FILE, &console.unwrap_or_default())?;
         }
         Ok((&self.0).write_all(&serde_json::to_vec(&contents).map_err(SupervisorError::failed)?)?)
     }

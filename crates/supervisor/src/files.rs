@@ -3,7 +3,7 @@
 use crate::SupervisorError;
 use std::{
     fs::{self, File},
-    io::{self, Read, Seek, SeekFrom},
+    io::{self, Read, Seek, SeekFrom, Write},
     path::Path,
 };
 
@@ -38,4 +38,12 @@ pub(crate) fn last_line(path: &Path) -> String {
         file.read_to_end(&mut tail)
     });
     String::from_utf8_lossy(&tail).trim_end().lines().next_back().unwrap_or("its log is empty").to_owned()
+}
+
+/// Replaces a file with one that no other user has ever been able to open.
+pub(crate) fn write_secret(folder: &Path, name: &str, text: &str) -> Result<(), SupervisorError> {
+    let mut private = tempfile::NamedTempFile::new_in(folder)?;
+    private.write_all(text.as_bytes())?;
+    private.persist(folder.join(name)).map_err(|failure| failure.error)?;
+    Ok(())
 }

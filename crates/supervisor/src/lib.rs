@@ -22,6 +22,7 @@ mod monitor;
 mod player;
 mod ports;
 pub mod proxy;
+pub mod schema_registry;
 mod supervision;
 mod temporary;
 pub mod watchdog;

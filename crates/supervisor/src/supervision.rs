@@ -12,6 +12,7 @@ use crate::{
     detached::{DetachedProcess, SupervisorLock},
     files,
     proxy::{CLIENTS, FaultStatus, Link, LinkFault, Proxy, links},
+    schema_registry,
 };
 use client::Connection;
 use collections::SortedMap;
@@ -44,12 +45,13 @@ pub enum NodeFault {
     ClientCut,
 }
 
-/// Runs the proxy and the control API of one cluster.
+/// Runs the proxy, the control API and the schema registry of one cluster.
 pub struct Supervisor {
     cluster: Lock<Arc<LocalCluster>>,
     proxy: Option<Arc<Proxy>>,
     /// The URL of the control API.
     address: String,
+    registry_url: String,
     /// Held while nodes are started. The value says whether they may be.
     starting: AsyncMutex<bool>,
     /// A connection to each broker, because a login takes longer than the checks of a test.
@@ -81,10 +83,12 @@ impl Supervisor {
             Ok(listener) => listener,
             Err(_) => Listener::bind("127.0.0.1:0").await?,
         };
+        let registry_url = schema_registry::serve(&cluster, stopping.clone()).await?;
         let supervisor = Arc::new(Self {
             cluster: Lock::new(LockRank::Supervisor, Arc::new(cluster)),
             proxy,
             address: format!("http://localhost:{}", listener.local_address().port()),
+            registry_url,
             starting: AsyncMutex::new(true),
             connections: Lock::new(LockRank::Supervisor, SortedMap::new()),
             stop,
@@ -146,6 +150,7 @@ impl Supervisor {
             ("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap().join(",")),
             ("GREGOR_BOOTSTRAP", cluster.bootstrap().join(",")),
             ("GREGOR_HTTP", self.address.clone()),
+            (registry::URL_VARIABLE, self.registry_url.clone()),
             (DIRECTORY_VARIABLE, cluster.folder().display().to_string()),
         ];
         own.into_iter().map(|(name, value)| (name, Some(value))).chain(cluster.security().variables()).collect()
@@ -160,6 +165,9 @@ impl Supervisor {
             json!({"id": id, "roles": node.roles, "rack": node.rack, "address": node.address(), "pid": pid, "state": state})
         });
         let environment = self.environment().into_iter().filter_map(|(name, value)| Some((name, value?)));
+        // Every user of the host can call the control API, and a registry's password stands for the credentials.
+        let has_password = cluster.security().flags.is_enabled();
+        let environment = environment.filter(|(name, _)| !(has_password && name.ends_with(registry::URL_VARIABLE)));
         let text = |path: PathBuf| path.display().to_string();
         json!({
             "bootstrap_servers": cluster.bootstrap().join(","),
@@ -168,6 +176,7 @@ impl Supervisor {
             "environment": environment.collect::<SortedMap<_, _>>(),
             "client_properties": cluster.security().client_file().map(text),
             "librdkafka_properties": cluster.security().librdkafka_file().map(text),
+            "schema_registry_url_file": text(cluster.folder().join(schema_registry::URL_FILE)),
             "security_protocol": cluster.security().flags.protocol().name(),
             "nodes": nodes.collect::<Vec<_>>(),
         })

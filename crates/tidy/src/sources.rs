@@ -27,7 +27,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("scenario", &["protocol", "metadata", "transactions", "client", "history"]),
     ("administration", &["protocol", "metadata", "client", "runtime"]),
     ("schemas", &[]),
-    ("registry", &["protocol", "client", "schemas", "runtime"]),
+    ("registry", &["client", "schemas", "runtime"]),
     ("console", &["protocol", "client", "scenario", "administration", "timeline", "runtime"]),
     ("requests", &["protocol", "metadata", "runtime", "security"]),
     ("controller", &["protocol", "metadata", "connection", "requests", "runtime", "security", "instrumentation"]),
@@ -55,7 +55,18 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("service", &["protocol", "client", "history", "proxy", "scenario", "sim", "supervisor", "runtime", "security"]),
     (
         "supervisor",
-        &["protocol", "metadata", "client", "administration", "proxy", "scenario", "node", "runtime", "security"],
+        &[
+            "protocol",
+            "metadata",
+            "client",
+            "administration",
+            "registry",
+            "proxy",
+            "scenario",
+            "node",
+            "runtime",
+            "security",
+        ],
     ),
     (
         "checker",

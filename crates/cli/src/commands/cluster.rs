@@ -88,7 +88,7 @@ enum Command {
     Stop(SelectorArgs),
     /// Kill all nodes, and delete the cluster with all its data
     Purge,
-    /// Run the proxy, the control API and the console
+    /// Run the proxy, the control API, the console and the schema registry
     #[command(hide = true)]
     Supervise,
     /// Clean up after a temporary cluster when standard input ends

@@ -36,8 +36,15 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
         println!("gregor {}   DEVELOPMENT MODE: single node, localhost only", env!("CARGO_PKG_VERSION"));
         println!("  kafka    localhost:9092      http  http://localhost:9644");
         let (_trigger, stop) = runtime::sync::shutdown();
+        let registry = super::schema_registry::serve_development(
+            "localhost:9092",
+            security.client_file().as_deref(),
+            stop.clone(),
+        )
+        .await?;
         let console = super::console::serve_development("localhost:9092", security.client_file(), stop).await?;
         println!("  console  {console}");
+        println!("  schemas  {}={registry}", registry::URL_VARIABLE);
         println!("  data     ./{folder}   stop  Ctrl-C");
         print!("{}", security.instructions());
         node_process::serve(&node, NodeSignals::install()?, |_| {

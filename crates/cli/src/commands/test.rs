@@ -34,7 +34,7 @@ const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 /// The command gets the brokers' addresses in KAFKA_BOOTSTRAP_SERVERS and GREGOR_BOOTSTRAP, and the address of the
 /// control API, which injects faults, in GREGOR_HTTP. `gregor cluster kill` and its siblings work inside it too. The
 /// data is stored in memory (/dev/shm) if possible, and is deleted afterwards. After a failure, the logs are kept. A
-/// request fault that never fired is a failure.
+/// request fault that never fired is a failure. The URL of a schema registry is in SCHEMA_REGISTRY_URL.
 ///
 /// With --tls or --sasl, the command also gets the paths of a client.properties in GREGOR_COMMAND_CONFIG, of a
 /// librdkafka configuration in KCAT_CONFIG, of the CA certificate in GREGOR_CA_FILE, and of the password of the user

@@ -30,7 +30,8 @@ fn nodes_get_unique_ports() {
             let mut cluster = LocalCluster { nodes, ..LocalCluster::default() };
             cluster.assign_ports(ports, true).unwrap();
             let all = cluster.nodes.iter().flat_map(|node| node.advertised_ports().chain(node.listening_ports()));
-            let all: Vec<u16> = all.chain([cluster.control_port, cluster.console_port()]).collect();
+            let all: Vec<u16> =
+                all.chain([cluster.control_port, cluster.console_port(), cluster.registry_port()]).collect();
             assert_eq!(SortedSet::from_iter(&all).len(), all.len(), "{all:?}");
             assert_eq!(cluster.shape(), spec);
         }

@@ -148,7 +148,8 @@ impl Supervisor {
             self.fence(&open).await?;
         }
         let topics = client.admin.list_topics().await?.into_iter().filter(|topic| !topic.is_internal);
-        let topics: Vec<String> = topics.map(|topic| topic.name).collect();
+        // Serializers that outlive a test have cached the ids of their schemas.
+        let topics: Vec<String> = topics.map(|topic| topic.name).filter(|name| name != registry::TOPIC).collect();
         if !topics.is_empty() {
             for result in client.admin.delete_topics(&topics).await?.into_values() {
                 // The client may have repeated a request that took effect.

@@ -193,6 +193,7 @@ impl StartArgs {
             OutputFormat::Json => {
                 let mut described = supervisor.describe().await?;
                 described["console"] = cluster.console_address().into();
+                described["schema_registry_url"] = cluster.registry_url().into();
                 print_json(&described)?;
             }
             OutputFormat::Table => self.print_summary(&cluster, dir).await?,
@@ -238,6 +239,12 @@ impl StartArgs {
         println!("control API        {}", cluster.control_address().unwrap_or_default());
         if let Some(address) = cluster.console_address() {
             println!("console            {address}");
+        }
+        if let Some(url) = cluster.registry_url() {
+            println!("schema registry    {}={url}", registry::URL_VARIABLE);
+            if let Some(warning) = supervisor::schema_registry::port_warning(&url, cluster.registry_port()) {
+                eprintln!("{warning}");
+            }
         }
         print!("{}", cluster.security().instructions());
         if dir != supervisor::default_directory() {

@@ -1,0 +1,88 @@
+//! `gregor schema-registry`, and the registry of the development server.
+
+use super::BootstrapArgs;
+use crate::{client_config, output::CliError};
+use registry::{DEFAULT_PORT, Registry, URL_VARIABLE};
+use runtime::{
+    net::Listener,
+    sync::{Shutdown, shutdown},
+    task::{TerminationSignals, block_on_real},
+};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    process::ExitCode,
+};
+use supervisor::schema_registry::{listen, port_warning};
+
+/// Serve a schema registry for a gregor or Apache Kafka cluster
+///
+/// The registry has Confluent's REST API, and keeps its schemas in the topic _schemas. It is a client with your
+/// credentials, so with TLS or SASL its URL has a password. `gregor cluster start`, `gregor test` and the development
+/// server already serve one.
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  gregor schema-registry -b localhost:9092\n  gregor schema-registry -b kafka:9092 \
+         --bind 0.0.0.0 --password-file registry.password"
+)]
+pub struct SchemaRegistryArgs {
+    #[command(flatten)]
+    bootstrap: BootstrapArgs,
+    /// IP address to listen on; 0.0.0.0 in a container
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
+    bind: IpAddr,
+    /// Port to listen on; 0 for any
+    #[arg(long, default_value_t = DEFAULT_PORT)]
+    port: u16,
+    /// Require basic authentication as the user gregor, with the password in this file
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<String>,
+}
+
+impl SchemaRegistryArgs {
+    /// Serves the registry until Ctrl-C. It needs no broker to start, and its responses say why it cannot reach one.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let client = self.bootstrap.target()?.options;
+        let given = self.password_file.as_deref().map(read_password).transpose()?;
+        block_on_real(async {
+            let address = SocketAddr::new(self.bind, self.port).to_string();
+            let listener = Listener::bind(&address).await.map_err(|error| {
+                CliError::new(format!("cannot listen on {address}: {error}: write another --port or --bind"))
+            })?;
+            let (signals, (_trigger, stop)) = (TerminationSignals::install()?, shutdown());
+            let password = given.clone().or_else(|| registry::password_for(&client));
+            let url = Registry::new(client).serve(listener, password.as_deref(), stop);
+            match url.rsplit_once('@').filter(|_| given.is_some()) {
+                // A lasting password does not belong in a log.
+                Some((_, address)) => println!("{URL_VARIABLE}=http://{address}"),
+                None => println!("{URL_VARIABLE}={url}"),
+            }
+            if password.is_none() && !self.bind.is_loopback() {
+                eprintln!("warning: any host that reaches this port can change the schemas: see --password-file");
+            }
+            eprintln!("press Ctrl-C to stop");
+            signals.received().await;
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+}
+
+fn read_password(path: &str) -> Result<String, CliError> {
+    let bytes = security::read_file(path).map_err(|error| CliError::new(format!("{path}: {error}")))?;
+    let password = std::str::from_utf8(&bytes).ok().map(str::trim).filter(|password| !password.is_empty());
+    password.map(str::to_owned).ok_or_else(|| CliError::new(format!("{path}: write the password as one line of UTF-8")))
+}
+
+/// Serves the registry of the development server at `address`, with the client's properties in `file`. Returns its URL.
+///
+/// # Errors
+/// The file cannot be read, or no port is free.
+pub(super) async fn serve_development(address: &str, file: Option<&Path>, stop: Shutdown) -> Result<String, CliError> {
+    let client = client_config::cluster_options(vec![address.to_owned()], &client_config::read(file, &[])?)?;
+    let (listener, password) = (listen(DEFAULT_PORT).await?, registry::password_for(&client));
+    let url = Registry::new(client).serve(listener, password.as_deref(), stop);
+    if let Some(warning) = port_warning(&url, DEFAULT_PORT) {
+        eprintln!("{warning}");
+    }
+    Ok(url)
+}

@@ -1,0 +1,63 @@
+//! The schema registry of a local cluster or of the development server.
+
+use crate::{LocalCluster, SupervisorError, files, ports};
+use registry::Registry;
+use runtime::{net::Listener, sync::Shutdown};
+
+/// The variable that chooses the port of such a registry; 0 for any.
+pub const PORT_VARIABLE: &str = "GREGOR_SCHEMA_REGISTRY_PORT";
+/// The file in a cluster's directory with the registry's URL.
+pub(crate) const URL_FILE: &str = "schema-registry.url";
+
+/// Listens on the loopback interface: at the port in [`PORT_VARIABLE`], or else at `preferred` or any free port.
+///
+/// # Errors
+/// The variable is not a free port.
+pub async fn listen(preferred: u16) -> Result<Listener, SupervisorError> {
+    let bind = |port: u16| async move {
+        ports::check(port)?;
+        Listener::bind(&format!("127.0.0.1:{port}")).await
+    };
+    let Some(chosen) = std::env::var(PORT_VARIABLE).ok().filter(|text| !text.is_empty()) else {
+        return match bind(preferred).await {
+            Ok(listener) => Ok(listener),
+            Err(_) => Ok(bind(0).await?),
+        };
+    };
+    let unusable = || SupervisorError::failed(format!("{PORT_VARIABLE}={chosen}: write a free port, or 0 for any"));
+    bind(chosen.parse().map_err(|_| unusable())?).await.map_err(|_| unusable())
+}
+
+/// Serves the cluster's registry as its super user, whom no request fault strikes. Returns the URL.
+pub(crate) async fn serve(cluster: &LocalCluster, stop: Shutdown) -> Result<String, SupervisorError> {
+    let (client, listener) = (cluster.client_options()?, listen(cluster.registry_port()).await?);
+    let password = registry::password_for(&client);
+    let url = Registry::new(client).serve(listener, password.as_deref(), stop);
+    files::write_secret(cluster.folder(), URL_FILE, &url)?;
+    Ok(url)
+}
+
+/// Returns a line for the user if the registry at `url` has had to avoid Confluent's port, where applications would
+/// reach another program.
+pub fn port_warning(url: &str, preferred: u16) -> Option<String> {
+    let is_expected = preferred == registry::DEFAULT_PORT && std::env::var_os(PORT_VARIABLE).is_none();
+    (is_expected && !url.ends_with(&format!(":{preferred}")))
+        .then(|| format!("note: port {preferred} was taken, so the schema registry has another"))
+}
+
+impl LocalCluster {
+    /// Returns the URL of the schema registry, if a supervisor is running. With TLS or SASL, it has a password.
+    pub fn registry_url(&self) -> Option<String> {
+        self.control_address()?;
+        files::read_text(&self.folder().join(URL_FILE)).ok()
+    }
+
+    /// Returns the port that the schema registry prefers: Confluent's beside Kafka's, or else one next to the console's.
+    pub fn registry_port(&self) -> u16 {
+        match self.ports() {
+            ports::PortChoice::Base(9092) => registry::DEFAULT_PORT,
+            ports::PortChoice::Base(_) => self.console_port().saturating_sub(1),
+            ports::PortChoice::Free => self.console_port().saturating_add(1),
+        }
+    }
+}
