@@ -103,6 +103,7 @@ const options = { nodes: 1, racks: ['a'], properties: { 'num.partitions': 7 }, t
 test('options', withKafka(options, async kafka => {
   const cluster = await kafka.cluster()
   assert.equal(cluster.environment.KAFKA_BOOTSTRAP_SERVERS, kafka.bootstrapServers)
+  assert.match(kafka.schemaRegistryUrl, /^http:..gregor:/)
   assert.ok(cluster.clientProperties && cluster.librdkafkaProperties)
   assert.deepEqual(await kafka.select(`leader of ${await kafka.topic('orders')}-6`), await kafka.select('rack a'))
   assert.deepEqual([await kafka.addBroker({ rack: 'b' })], await kafka.select('rack b'))

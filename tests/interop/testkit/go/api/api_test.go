@@ -141,6 +141,7 @@ func TestOptions(t *testing.T) {
 	})
 	cluster := kafka.Cluster()
 	equal(t, cluster.Environment["KAFKA_BOOTSTRAP_SERVERS"], kafka.BootstrapServers)
+	equal(t, kafka.SchemaRegistryURL()[:14], "http://gregor:")
 	equal(t, cluster.ClientProperties != "" && cluster.LibrdkafkaProperties != "", true)
 	equal(t, kafka.Select(gregortest.LeaderOf(kafka.Topic("orders"), 6)), kafka.Select(gregortest.Nodes("rack a")))
 	added := kafka.AddBroker("b")

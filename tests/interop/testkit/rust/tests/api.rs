@@ -140,6 +140,7 @@ fn options() {
     let kafka = Kafka::acquire_with(options);
     let cluster = kafka.cluster();
     assert_eq!(cluster.environment["KAFKA_BOOTSTRAP_SERVERS"], kafka.bootstrap_servers());
+    assert!(kafka.schema_registry_url().starts_with("http://gregor:"));
     assert!(cluster.client_properties.is_some() && cluster.librdkafka_properties.is_some());
     assert_eq!(kafka.select(Selector::leader_of(&kafka.topic("orders"), 6)), kafka.select("rack a"));
     assert_eq!(vec![kafka.add_broker(Some("b"))], kafka.select("rack b"));

@@ -111,6 +111,7 @@ class GregorTest {
     void extensionSetsSpringsBootstrapServers(Gregor gregor) {
         assertEquals(gregor.bootstrapServers(), System.getProperty("spring.kafka.bootstrap-servers"));
         assertEquals(gregor.bootstrapServers(), gregor.environment().get("KAFKA_BOOTSTRAP_SERVERS"));
+        assertEquals(gregor.schemaRegistryUrl(), gregor.environment().get("SCHEMA_REGISTRY_URL"));
     }
 
     @Test
