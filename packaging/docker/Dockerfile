@@ -17,6 +17,7 @@ COPY --from=build /usr/bin/gregor /usr/bin/gregor
 COPY packaging/docker/scripts/ /etc/kafka/docker/
 RUN /etc/kafka/docker/install
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/kafka/bin
+ENV KAFKA_HOME=/opt/kafka
 ENV KAFKA_GREGOR_HTTP_LISTENER=0.0.0.0:9644
 USER 1000:1000
 VOLUME /var/lib/kafka/data

@@ -8,6 +8,7 @@ import itertools
 import json
 import re
 import secrets
+import shlex
 import shutil
 import signal
 import subprocess
@@ -299,3 +300,86 @@ def test_image_never_reveals_what_config_provider_has_read(image, start):
         assert failed.process.wait(60) == 1
         assert "${env:SECRET}" in failed.log.read_text() and "hunter2" not in failed.log.read_text()
     assert "hunter2" not in described + container.log.read_text()
+
+
+def zookeeper_broker(name, **variables):
+    """Returns the broker of a file in `zookeeper/` as Compose reads it, with further variables."""
+    service = yaml.safe_load((HERE / f"zookeeper/{name}.yml").read_text().replace("$$", "$"))["services"]["kafka"]
+    environment = service["environment"]
+    if isinstance(environment, list):
+        environment = dict(entry.split("=", 1) for entry in environment)
+    return service | {"environment": environment | variables}
+
+
+def health_check(service):
+    match service["healthcheck"]["test"]:
+        case ["CMD", *command]:
+            return command
+        case ["CMD-SHELL", script] | script:
+            return ["/bin/sh", "-c", script]
+
+
+@pytest.mark.parametrize("name", sorted(path.stem for path in HERE.glob("zookeeper/*.yml")))
+def test_zookeeper_broker_keeps_group_when_container_is_replaced(image, start, name):
+    service, options = zookeeper_broker(name), "--bootstrap-server localhost:9092 --topic orders"
+    for record in "one\n", "two\n":
+        container = start(service)
+        wait_until_healthy(container, image)
+        container.shell(shlex.join(health_check(service)))
+        container.shell(f"kafka-console-producer {options}", input=record)
+        assert container.shell(f"kafka-console-consumer {options} --group g --from-beginning --max-messages 1") == record
+        stored = container.shell(f"kafka-get-offsets {options}")
+        container.stop()
+    assert stored == "orders:0:2\n"
+    log = container.log.read_text()
+    assert "is its own controller" in log and not re.search("not on a volume|was removed", log)
+    for warning in "plug-in is ignored", "unknown configuration key":
+        assert (warning in log) == (name == "confluent-server"), log
+
+
+def test_zookeeper_brokers_never_pass_for_one_cluster(start):
+    ids = set()
+    for broker in 0, 1:
+        container = start(zookeeper_broker("confluent", KAFKA_BROKER_ID=broker, CLUSTER_ID="same") | {"volumes": []})
+        container.wait_for_log(f"[KafkaServer id={broker}] started")
+        assert "separate clusters" in container.log.read_text()
+        assert "found 1" in container.execute("cub", "kafka-ready", "-z", "zookeeper:2181", 2, 0).stderr
+        assert "not supported" in container.execute("kafka-topics", "--zookeeper", "other:2181", "--list").stderr
+        ids.add(container.shell("kafka-cluster cluster-id -b localhost:9092"))
+    assert len(ids) == 2
+
+
+def test_zookeeper_broker_keeps_data_with_settings_of_its_refusal(image, start):
+    first = start(zookeeper_broker("wurstmeister"))
+    wait_until_healthy(first, image)
+    first.stop()
+    refused = start(zookeeper_broker("wurstmeister", KAFKA_DEFAULT_REPLICATION_FACTOR=3))
+    assert refused.process.wait(60) == 1
+    settings = dict(pair.split("=") for pair in refused.log.read_text().split("`")[1].split())
+    second = start(zookeeper_broker("wurstmeister", **settings))
+    wait_until_healthy(second, image)
+    assert second.shell("kafka-topics --bootstrap-server kafka:9092 --list") == "orders\nprices\n"
+    assert second.shell("kafka-broker-api-versions --bootstrap-server kafka:9092").startswith("localhost:9092 ")
+
+
+@pytest.mark.parametrize("variable, value", [("KAFKA_CREATE_TOPICS", "a:1:1:tidy"), ("HOSTNAME_COMMAND", "docker info")])
+def test_zookeeper_broker_exits_when_variable_cannot_be_carried_out(start, variable, value):
+    container = start(zookeeper_broker("wurstmeister", **{variable: value}))
+    assert container.process.wait(60) == 1
+    assert f"gregor: {variable}" in container.log.read_text() and "started" not in container.log.read_text()
+
+
+@pytest.mark.parametrize("name, path", [("confluent", ""), ("bitnami", "kafka/data"), ("wurstmeister", "kafka-logs-0f")])
+def test_zookeeper_log_directory_is_refused_untouched(start, work, name, path):
+    volume = work / "data"
+    (volume / path / "orders-0").mkdir(parents=True)
+    (volume / path / "orders-0/00000000000000000000.log").write_text("records")
+    (volume / path / "meta.properties").write_text("version=0\nbroker.id=1\ncluster.id=abcdefghijklmnopqrstuv\n")
+    run("chown", "-R", "1000", volume)
+
+    def changes():
+        return {entry: entry.stat().st_ctime_ns for entry in [volume, *volume.rglob("*")]}
+
+    before, container = changes(), start(zookeeper_broker(name))
+    assert container.process.wait(60) == 1
+    assert "Apache Kafka wrote meta.properties" in container.log.read_text() and changes() == before

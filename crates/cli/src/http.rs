@@ -22,7 +22,7 @@ use metrics::Scraper;
 use readiness::ReadinessCheck;
 use requests::exposition;
 use runtime::{net::Listener, sync::Shutdown};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak, atomic::AtomicBool};
 
 /// The key for the listen address, as `host:port`. An empty value disables the endpoint.
 const LISTENER_KEY: &str = "gregor.http.listener";
@@ -34,6 +34,8 @@ pub struct NodeHealth {
     pub broker: Option<Weak<Broker>>,
     /// The node's controller, if it has that role.
     pub controller: Option<Weak<Controller>>,
+    /// Whether the last step of the start, such as the creation of topics, is done.
+    pub is_set_up: Arc<AtomicBool>,
 }
 
 /// The state that all requests share.

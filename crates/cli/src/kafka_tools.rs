@@ -24,7 +24,7 @@ mod transactions;
 
 use crate::{
     client_config::{self, milliseconds},
-    commands::ADMIN_TIMEOUT,
+    commands::{ADMIN_TIMEOUT, server::container},
     logging::LogOptions,
     output::CliError,
     properties,
@@ -104,11 +104,24 @@ pub fn run(program: &str, arguments: impl IntoIterator<Item = String>) -> Option
     if let Some(default) = tool.log {
         LogOptions::from_env().start(default);
     }
-    Some(tool.call(arguments).unwrap_or_else(|failure| {
+    Some(tool.call(replace_zookeeper(arguments.into_iter().collect())).unwrap_or_else(|failure| {
         crate::logging::write_line(format!("{failure}\n").as_bytes());
         // Kafka's tools exit with code 1 for every failure.
         ExitCode::FAILURE
     }))
+}
+
+/// Replaces `--zookeeper` with `--bootstrap-server` in the container of a broker that is configured for that ZooKeeper,
+/// where health checks and start scripts have it.
+fn replace_zookeeper(mut arguments: Vec<String>) -> Vec<String> {
+    let found = arguments.iter().enumerate().find_map(|(at, argument)| match argument.strip_prefix(ZOOKEEPER.0)? {
+        "" => Some((at..at + 2, container::broker_instead_of(arguments.get(at + 1)?)?)),
+        rest => Some((at..at + 1, container::broker_instead_of(rest.strip_prefix('=')?)?)),
+    });
+    if let Some((option, address)) = found {
+        arguments.splice(option, [format!("--bootstrap-server={address}")]);
+    }
+    arguments
 }
 
 impl Tool {

@@ -6,6 +6,7 @@ use crate::{
     output::CliError,
 };
 use broker::Broker;
+use futures_util::FutureExt;
 use metadata::config::{Properties, PropertyOrigin};
 use node::{Node, NodeConfig, NodeError};
 use runtime::{
@@ -20,7 +21,7 @@ use std::{
     path::PathBuf,
     pin::pin,
     process::Command,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering},
 };
 use tracing::Level;
 
@@ -55,22 +56,28 @@ pub fn format_error(error: NodeError) -> CliError {
     }
 }
 
-/// Runs the node until SIGINT or SIGTERM arrives. Calls `on_ready` once the node is serving, with the address that
-/// its broker advertises to clients.
+/// Runs the node until SIGINT or SIGTERM arrives. Once the node is serving, it runs `setup`. Then it is ready, and
+/// calls `on_ready` with the address that its broker advertises to clients.
 ///
 /// # Errors
-/// The node fails to start, or its broker or controller fails.
-pub async fn serve(node: &Node, signals: NodeSignals, on_ready: impl FnOnce(Option<String>)) -> Result<(), CliError> {
+/// The node fails to start, or `setup`, its broker or its controller fails.
+pub async fn serve(
+    node: &Node,
+    signals: NodeSignals,
+    setup: impl Future<Output = Result<(), CliError>>,
+    on_ready: impl FnOnce(Option<String>),
+) -> Result<(), CliError> {
     let stop = async {
         signals.running.received().await;
     };
-    let result = run(node, signals.starting, on_ready, stop).await;
+    let result = run(node, signals.starting, setup, on_ready, stop).await;
     result.map_err(|failure| name_variables(node.config().properties(), failure))
 }
 
 async fn run(
     node: &Node,
     starting: ExitOnSignal,
+    setup: impl Future<Output = Result<(), CliError>>,
     on_ready: impl FnOnce(Option<String>),
     stop: impl Future<Output = ()>,
 ) -> Result<(), CliError> {
@@ -82,16 +89,26 @@ async fn run(
     let http = http::bind(node.config().properties()).await?;
     let _http = http.map(|listener| task::spawn("http-listener", http::serve(listener, health.clone(), stopping)));
     let running = roles.start().await?;
-    health.get_or_init(|| NodeHealth { broker: running.broker(), controller: running.controller() });
+    let health = health.get_or_init(|| NodeHealth {
+        broker: running.broker(),
+        controller: running.controller(),
+        is_set_up: Arc::default(),
+    });
     drop(starting);
 
     let (ready, broker) = (running.ready(), running.broker());
     let mut stop = pin!(stop);
+    let mut setup_result = Ok(());
     let serving = async {
         runtime::select! {
-            () = ready => on_ready(broker.and_then(|broker| client_address(node, &*broker.upgrade()?))),
+            result = ready.then(|()| setup) => setup_result = result,
             () = &mut stop => return,
         }
+        if setup_result.is_err() {
+            return;
+        }
+        health.is_set_up.store(true, Ordering::Relaxed);
+        on_ready(broker.and_then(|broker| client_address(node, &*broker.upgrade()?)));
         // Best effort: the process may not run under systemd.
         let _ = sd_notify::notify(&[NotifyState::Ready, NotifyState::Status("serving clients")]);
         stop.as_mut().await;
@@ -103,13 +120,14 @@ async fn run(
         }
         stop_http.request();
     };
-    match running.run_until(serving, on_shutdown).await {
+    let result = running.run_until(serving, on_shutdown).await;
+    match result {
         Err(failure) if failure.needs_restart() => runtime::select! {
             // Check for a pending stop request first: the restart would lose it.
             () = stop => Ok(()),
             () = future::ready(()) => Err(restart_process()),
         },
-        result => Ok(result?),
+        result => result.map_err(CliError::from).and(setup_result),
     }
 }
 

@@ -47,7 +47,7 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
         println!("  schemas  {}={registry}", registry::URL_VARIABLE);
         println!("  data     ./{folder}   stop  Ctrl-C");
         print!("{}", security.instructions());
-        node_process::serve(&node, NodeSignals::install()?, |_| {
+        node_process::serve(&node, NodeSignals::install()?, async { Ok(()) }, |_| {
             println!("ready in {} ms", started_at.elapsed().as_millis())
         })
         .await

@@ -4,7 +4,9 @@
 //! disk, the node instead restarts once space is available.
 
 pub mod container;
+mod initial_topics;
 mod loading;
+mod zookeeper;
 
 pub use loading::load;
 
@@ -28,6 +30,7 @@ use std::{
 };
 use storage::directory::release_reserve;
 use tracing::Level;
+use zookeeper::ZooKeeperBroker;
 
 /// The gregor-specific key for the log format: `text` or `json`.
 const LOG_FORMAT: &str = "gregor.log.format";
@@ -48,7 +51,8 @@ pub struct ServerArgs {
     #[arg(long, short, value_name = "FILE", required_unless_present = "container")]
     pub config: Option<PathBuf>,
     /// Start as Kafka's container images do: read /mnt/shared/config/server.properties if it exists, override it with
-    /// KAFKA_* environment variables, and format the log directories for CLUSTER_ID
+    /// KAFKA_* environment variables, and format the log directories for CLUSTER_ID. A single broker that is configured
+    /// for ZooKeeper becomes its own controller
     #[arg(long, conflicts_with = "config")]
     pub container: bool,
     /// Override a property from the file; can be repeated
@@ -60,13 +64,17 @@ impl ServerArgs {
     /// Runs the node until it shuts down. `log` holds the logging options from the command line.
     pub fn run(self, log: LogOptions) -> Result<ExitCode, CliError> {
         let loaded = self.properties();
-        let format = loaded.as_ref().ok().and_then(|properties| LogFormat::parse(properties.text(LOG_FORMAT)?));
+        let format = loaded.as_ref().ok().and_then(|(properties, _)| LogFormat::parse(properties.text(LOG_FORMAT)?));
         let variable = |name: &str| std::env::var(name).ok();
         let (root, loggers) = (variable("KAFKA_LOG4J_ROOT_LOGLEVEL"), variable("KAFKA_LOG4J_LOGGERS"));
         let default = environment::log_filter(SERVER_LOG_FILTER, root.as_deref(), loggers.as_deref());
         LogOptions { format: log.format.or(format), ..log }.start(&default);
-        let properties = loaded?;
-        log_unused_config(&properties);
+        let (properties, zookeeper) = loaded?;
+        if let Some(broker) = &zookeeper {
+            announce(Level::WARN, &broker.notice);
+        }
+        let (has_zookeeper, topics) = (zookeeper.is_some(), zookeeper.and_then(|broker| broker.topics));
+        log_unused_config(&properties, has_zookeeper);
         let node = node_process::configure(&properties)?;
         if self.container {
             container::warn(node.config());
@@ -75,11 +83,15 @@ impl ServerArgs {
         let served = block_on_real(async {
             let signals = NodeSignals::install()?;
             if self.container {
-                container::format(&node).await?;
+                container::format(&node, has_zookeeper).await?;
             }
-            node_process::serve(&node, signals, |address| {
+            let create_topics = async {
+                let Some(topics) = &topics else { return Ok(()) };
+                topics.create().await
+            };
+            node_process::serve(&node, signals, create_topics, |address| {
                 if self.container {
-                    container::announce_start(node.config());
+                    container::announce_start(node.config(), has_zookeeper);
                 }
                 let clients = address.map_or(String::new(), |address| format!(", serving clients at {address}"));
                 announce(Level::INFO, &format!("node {} is ready{clients}", node.config().id));
@@ -96,9 +108,9 @@ impl ServerArgs {
         }
     }
 
-    fn properties(&self) -> Result<Properties, CliError> {
+    fn properties(&self) -> Result<(Properties, Option<ZooKeeperBroker>), CliError> {
         match &self.config {
-            Some(config) => load(Some(config), &self.overrides),
+            Some(config) => Ok((load(Some(config), &self.overrides)?, None)),
             None => container::load(&self.overrides),
         }
     }
@@ -153,22 +165,32 @@ fn restart_when_space_is_available(
 
 /// Logs each configured key that is unknown, has no effect or behaves differently than in Kafka, and each unused
 /// `GREGOR_*` variable.
-fn log_unused_config(properties: &Properties) {
+fn log_unused_config(properties: &Properties, has_zookeeper: bool) {
     for key in properties.without_effect() {
         let name = properties.variable(key.name).unwrap_or(key.name);
         match key.treatment {
             KeyTreatment::Honoured => {}
+            KeyTreatment::Mapped if key.name.ends_with(".reporters") => {
+                let classes = properties.get(key.name).map(|property| property.as_written());
+                if let Some(classes) = classes.filter(|classes| !classes.is_empty()) {
+                    tracing::warn!(key = name, classes, "plug-in is ignored: gregor serves its metrics over HTTP");
+                }
+            }
             KeyTreatment::Mapped => tracing::info!(key = name, "{}", key.documentation),
             KeyTreatment::Ignored => tracing::warn!(key = name, "Kafka configuration key has no effect in gregor"),
         }
     }
-    for (key, suggestion, advice) in unknown_keys(properties) {
+    let is_read =
+        |name: &str| has_zookeeper && zookeeper::reads(environment::property(name).as_deref().unwrap_or(name));
+    for (key, suggestion, advice) in unknown_keys(properties).into_iter().filter(|(key, ..)| !is_read(key)) {
         match advice {
             Some(advice) => tracing::warn!(key = key.as_str(), "configuration key was removed in Kafka 4: {advice}"),
             None => tracing::warn!(key = key.as_str(), suggestion = suggestion.as_deref(), "unknown configuration key"),
         }
     }
-    for variable in unused_variables() {
+    let cluster_ids = environment::CLUSTER_ID_VARIABLES.iter().copied().map(String::from);
+    let cluster_ids = cluster_ids.filter(|name| has_zookeeper && std::env::var_os(name).is_some());
+    for variable in unused_variables().into_iter().chain(cluster_ids) {
         let suggestion = environment::replacement(&variable);
         tracing::warn!(
             variable = variable.as_str(),

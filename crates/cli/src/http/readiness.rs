@@ -6,7 +6,10 @@ use runtime::{
     task,
     time::{self, Instant},
 };
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 /// How long requests reuse a result. A check may visit every partition, or connect to the other controllers.
 const RESULT_LIFETIME: Duration = Duration::from_millis(250);
@@ -37,7 +40,7 @@ impl ReadinessCheck {
     }
 }
 
-async fn check(NodeHealth { broker, controller }: NodeHealth) -> Option<&'static str> {
+async fn check(NodeHealth { broker, controller, is_set_up }: NodeHealth) -> Option<&'static str> {
     if let Some(controller) = controller {
         let Some(controller) = controller.upgrade() else { return Some(STOPPING) };
         if let Some(reason) = controller.not_ready_reason().await {
@@ -46,5 +49,8 @@ async fn check(NodeHealth { broker, controller }: NodeHealth) -> Option<&'static
     }
     let broker = broker?;
     let reason = task::blocking(move || broker.upgrade().map_or(Some(STOPPING), |broker| broker.not_ready_reason()));
-    reason.await.unwrap_or(Some(STOPPING))
+    reason
+        .await
+        .unwrap_or(Some(STOPPING))
+        .or_else(|| (!is_set_up.load(Ordering::Relaxed)).then_some("the node is starting"))
 }

@@ -1,11 +1,13 @@
-//! `gregor server --container`: the conventions of the images `apache/kafka` and `bitnami/kafka`.
+//! `gregor server --container`: the conventions of the images of Apache Kafka, Confluent, Bitnami and wurstmeister.
 //!
 //! Kafka's image keeps its data in `/tmp` unless `log.dirs` is set, although it declares a volume. Here the data goes to
 //! the volume, and a directory that would be lost with the container causes a warning.
 
+use super::zookeeper::{self, ZooKeeperBroker};
 use crate::{environment, logging::announce, node_process, output::CliError};
 use metadata::config::{Properties, PropertyOrigin};
 use node::{Node, NodeConfig, NodeError};
+use runtime::disk::Disk;
 use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
@@ -18,6 +20,10 @@ const CONFIG_FILES: [&str; 2] = ["/mnt/shared/config/server.properties", "/bitna
 const DATA_VOLUME: &str = "/var/lib/kafka/data";
 /// Where the images of Bitnami and Kafka keep their data by default, and so where their users mount a volume.
 const OTHER_DATA_DIRECTORIES: &[&str] = &["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
+/// The volume of wurstmeister's image, whose log directory is `kafka-logs-HOSTNAME` there. The one here has no host name,
+/// which changes with each container.
+const WURSTMEISTER_VOLUME: &str = "/kafka";
+const WURSTMEISTER_DIRECTORY: &str = "/kafka/kafka-logs";
 const ADVERTISED: &str = "advertised.listeners";
 
 /// Returns the properties file that is mounted into the container, if any.
@@ -26,26 +32,53 @@ pub fn config_file() -> Option<&'static Path> {
 }
 
 /// Loads the configuration as Kafka's container images do. If neither the file nor a variable sets a Kafka key, the
-/// image's defaults apply.
-pub fn load(overrides: &[String]) -> Result<Properties, CliError> {
+/// image's defaults apply. A broker that is configured for ZooKeeper becomes its own controller.
+pub fn load(overrides: &[String]) -> Result<(Properties, Option<ZooKeeperBroker>), CliError> {
     let mut properties = super::load(config_file(), overrides)?;
     let set = || properties.iter().filter(|(_, property)| property.origin != PropertyOrigin::CommandLine);
+    let has_zookeeper = zookeeper::is_configured(&properties);
     // Keys with the `gregor.` prefix, some of which the image itself sets, do not disable the defaults.
-    let is_configured = set().any(|(key, _)| !key.starts_with("gregor."));
+    let is_configured = has_zookeeper || set().any(|(key, _)| !key.starts_with("gregor."));
     let is_bitnami = set().any(|(_, property)| property.variable.as_deref().is_some_and(environment::is_bitnami));
     let node = environment::IMAGE_DEFAULTS.iter().filter(|_| !is_configured);
-    let replicas = environment::SINGLE_REPLICA_DEFAULTS.iter().filter(|_| is_bitnami || !is_configured);
+    let replicas =
+        environment::SINGLE_REPLICA_DEFAULTS.iter().filter(|_| is_bitnami || has_zookeeper || !is_configured);
     let bitnami = environment::BITNAMI_DEFAULTS.iter().filter(|_| is_bitnami);
     for (key, value) in node.chain(replicas).chain(bitnami) {
         properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
     }
     if properties.get("log.dir").is_none() {
-        properties.set("log.dirs", default_directory(&mounts()), PropertyOrigin::DevelopmentMode)?;
+        properties.set("log.dirs", &default_directory(&mounts()), PropertyOrigin::DevelopmentMode)?;
+    }
+    let (host_name, mut converted) = (node_process::host_name(), None);
+    if has_zookeeper {
+        zookeeper::derive_listeners(&mut properties, is_bitnami)?;
+        let port = free_port(&properties)?;
+        converted = Some(zookeeper::add_controller(&mut properties, &host_name, port)?);
     }
     if is_configured && properties.list("process.roles").contains(&"broker") {
-        complete_listeners(&mut properties, &node_process::host_name())?;
+        complete_listeners(&mut properties, &host_name)?;
     }
-    Ok(properties)
+    Ok((properties, converted))
+}
+
+/// Returns a free port that no listener is about to bind. A fixed one could be taken on the host's network.
+fn free_port(properties: &Properties) -> std::io::Result<u16> {
+    let mut held = Vec::new();
+    loop {
+        let socket = std::net::TcpListener::bind("127.0.0.1:0")?;
+        let port = socket.local_addr()?.port();
+        if !properties.list("listeners").iter().any(|listener| listener.ends_with(&format!(":{port}"))) {
+            return Ok(port);
+        }
+        held.push(socket);
+    }
+}
+
+/// Returns the address of this container's broker, if it has taken the place of the cluster in this ZooKeeper.
+pub fn broker_instead_of(connect: &str) -> Option<String> {
+    let (properties, Some(_)) = load(&[]).ok()? else { return None };
+    zookeeper::local_address(&properties).filter(|_| zookeeper::is_same_ensemble(&properties, connect))
 }
 
 /// Derives `listeners` from `advertised.listeners` (the image's `configure`), and advertises the host name for a
@@ -66,16 +99,7 @@ fn complete_listeners(properties: &mut Properties, host_name: &str) -> Result<()
     if advertised.contains("://:") {
         derived.push((ADVERTISED, advertised.replace("://:", &format!("://{host_name}:"))));
     }
-    for (key, value) in derived {
-        match &given.variable {
-            Some(variable) => properties.set_from_variable(key, &value, variable)?,
-            None => properties.set(key, &value, given.origin)?,
-        }
-        if let Some(provided) = given.provided.clone() {
-            properties.mark_provided(key, provided);
-        }
-    }
-    Ok(())
+    derived.into_iter().try_for_each(|(key, value)| super::loading::set_like(properties, key, &value, &given))
 }
 
 /// Returns the mount table, or nothing on a system that has no `/proc`.
@@ -106,10 +130,14 @@ fn is_temporary_volume(source: &str) -> bool {
 }
 
 /// Returns the value of `log.dirs` if it is not set: the directory that has data, or else one that the user mounted.
-fn default_directory(mounts: &str) -> &'static str {
-    let all = || OTHER_DATA_DIRECTORIES.iter().copied().chain([DATA_VOLUME]);
-    let formatted = all().find(|it| Path::new(it).join("meta.properties").exists());
-    formatted.or_else(|| mounted_directory(all(), mounts)).unwrap_or(DATA_VOLUME)
+/// Kafka's data counts too, so that the node refuses it instead of starting empty beside it.
+fn default_directory(mounts: &str) -> String {
+    let all = || OTHER_DATA_DIRECTORIES.iter().copied().chain([DATA_VOLUME, WURSTMEISTER_DIRECTORY]);
+    let entries = Disk::real_unchecked(WURSTMEISTER_VOLUME).list("").unwrap_or_default();
+    let of_hosts = entries.into_iter().map(|entry| format!("{WURSTMEISTER_VOLUME}/{}", entry.name));
+    let mut candidates = all().map(String::from).chain(of_hosts.filter(|it| it.starts_with(WURSTMEISTER_DIRECTORY)));
+    let formatted = candidates.find(|it| Path::new(it).join("meta.properties").exists());
+    formatted.unwrap_or_else(|| mounted_directory(all(), mounts).unwrap_or(DATA_VOLUME).to_owned())
 }
 
 /// Returns the first directory that is on a volume. One for all of `/tmp` comes last, because a container with a
@@ -138,15 +166,18 @@ pub fn warn(config: &NodeConfig) {
 
 /// Formats the unformatted directories for the cluster id of a variable. Without one, it takes the id of a formatted
 /// directory (Bitnami's `kafka_kraft_storage_initialize`), or else the default of Kafka's image.
-pub async fn format(node: &Node) -> Result<(), CliError> {
-    let variable = |name: &&str| std::env::var(name).ok().filter(|id| !id.is_empty());
+///
+/// A broker that `has_zookeeper` gets a random id instead, as it would from ZooKeeper, so two of them never share one.
+pub async fn format(node: &Node, has_zookeeper: bool) -> Result<(), CliError> {
+    let variable = |name: &&str| std::env::var(name).ok().filter(|value| !value.is_empty() && !has_zookeeper);
+    let default = if has_zookeeper { node::random_cluster_id() } else { environment::CLUSTER_ID.to_owned() };
     let given = environment::CLUSTER_ID_VARIABLES.iter().find_map(variable);
     // As in Bitnami's image, a controller that has only bootstrap servers joins them unless it is told to found a quorum.
     let joining = node.config().needs_dynamic_quorum().then_some(node::InitialControllers::Joining);
     let initial_controllers = variable(&"KAFKA_INITIAL_CONTROLLERS").map(node::InitialControllers::Listed).or(joining);
     let options = node::FormatOptions { initial_controllers, ..node::FormatOptions::unless_formatted() };
     let format_for = async |cluster_id: &str| node.format(cluster_id, &options).await;
-    let formatted = match format_for(given.as_deref().unwrap_or(environment::CLUSTER_ID)).await {
+    let formatted = match format_for(given.as_deref().unwrap_or(&default)).await {
         Err(NodeError::OtherCluster { found, .. }) if given.is_none() => format_for(&found).await,
         formatted => formatted,
     };
@@ -164,8 +195,11 @@ pub async fn format(node: &Node) -> Result<(), CliError> {
 }
 
 /// Logs the lines of Kafka's that Testcontainers and start scripts wait for (`BrokerLifecycleManager`,
-/// `KafkaRaftServer`).
-pub fn announce_start(config: &NodeConfig) {
+/// `KafkaRaftServer`, and `KafkaServer` with ZooKeeper).
+pub fn announce_start(config: &NodeConfig, has_zookeeper: bool) {
+    if has_zookeeper {
+        announce(Level::INFO, &format!("[KafkaServer id={}] started (kafka.server.KafkaServer)", config.id));
+    }
     if config.client_listener().is_some() {
         announce(Level::INFO, "The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
     }

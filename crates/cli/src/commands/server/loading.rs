@@ -1,7 +1,7 @@
 //! Loads a node's static configuration: its properties file, then the `KAFKA_*` variables, then the command line.
 
 use crate::{config_providers::ConfigProviders, environment, output::CliError, properties};
-use metadata::config::{ConfigError, Properties, PropertyOrigin};
+use metadata::config::{ConfigError, Properties, Property, PropertyOrigin};
 use std::path::Path;
 
 /// One key with its value, as the user wrote them.
@@ -49,6 +49,21 @@ pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<Properties, Cli
         })?;
     }
     Ok(properties)
+}
+
+/// Sets a key to a value that is derived from `source`, with its origin, its variable and its placeholders.
+///
+/// # Errors
+/// The value is invalid.
+pub fn set_like(properties: &mut Properties, key: &str, value: &str, source: &Property) -> Result<(), CliError> {
+    match &source.variable {
+        Some(variable) => properties.set_from_variable(key, value, variable)?,
+        None => properties.set(key, value, source.origin)?,
+    }
+    if let Some(provided) = source.provided.clone() {
+        properties.mark_provided(key, provided);
+    }
+    Ok(())
 }
 
 impl Setting<'_> {

@@ -1,0 +1,204 @@
+//! Pure. Turns the configuration of a broker that uses ZooKeeper into that of a node which is its own controller.
+//!
+//! Brokers found each other through ZooKeeper, so nothing in such a configuration names the others, and each would
+//! become a cluster of its own. A setting that points to several brokers is therefore an error. Without one, the node
+//! warns, and has a random cluster id.
+
+use super::initial_topics::{self, InitialTopics};
+use crate::{environment, output::CliError};
+use controller::address::host_and_port;
+use metadata::config::{Properties, PropertyOrigin};
+
+const CONNECT: &str = "zookeeper.connect";
+const ADVERTISED: &str = "advertised.listeners";
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+/// The listener of the node's controller. A broker's listener may well be called `CONTROLLER` (KIP-291).
+const CONTROLLER: &str = "LOCAL_CONTROLLER";
+/// The first id that ZooKeeper generates (`reserved.broker.max.id` + 1).
+const GENERATED_ID: i32 = 1001;
+/// With one of these keys, the user has chosen the controllers.
+const KRAFT_KEYS: [&str; 4] =
+    ["process.roles", "controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+/// The keys that preceded `listeners` and `advertised.listeners`, until Kafka 3.0.
+const ADDRESS_KEYS: [&str; 4] = ["host.name", "port", "advertised.host.name", "advertised.port"];
+/// The keys whose value is a number of brokers that the cluster must have.
+const BROKER_COUNT_KEYS: [&str; 5] = [
+    "default.replication.factor",
+    "min.insync.replicas",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.min.isr",
+    "transaction.state.log.replication.factor",
+];
+
+/// A broker that was configured for ZooKeeper.
+#[derive(Debug)]
+pub struct ZooKeeperBroker {
+    /// The warning that says what the node does instead.
+    pub notice: String,
+    /// The topics of `KAFKA_CREATE_TOPICS`, if there are any.
+    pub topics: Option<InitialTopics>,
+}
+
+/// Returns a key's value. An empty one, as Compose passes for an undefined variable, counts as none.
+fn given<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
+    properties.get(key).map(|property| property.value.as_str()).filter(|value| !value.is_empty())
+}
+
+/// Returns a key as the user wrote it: its variable, or else the key itself.
+fn name<'a>(properties: &'a Properties, key: &'a str) -> &'a str {
+    properties.variable(key).unwrap_or(key)
+}
+
+/// Returns whether the configuration names ZooKeeper, and no controllers.
+pub fn is_configured(properties: &Properties) -> bool {
+    given(properties, CONNECT).is_some() && KRAFT_KEYS.iter().all(|key| given(properties, key).is_none())
+}
+
+/// Returns whether this module accounts for a key that Kafka 4 does not know.
+pub fn reads(key: &str) -> bool {
+    key.starts_with("zookeeper.") || ADDRESS_KEYS.contains(&key) || initial_topics::KEYS.contains(&key)
+}
+
+/// Returns whether a connection string has the path of `zookeeper.connect`, and only servers of it.
+pub fn is_same_ensemble(properties: &Properties, connect: &str) -> bool {
+    fn parse(connect: &str) -> (Vec<&str>, &str) {
+        let (servers, path) = connect.split_once('/').unwrap_or((connect, ""));
+        (servers.split(',').map(|server| server.trim().trim_end_matches(":2181")).collect(), path)
+    }
+    let (servers, path) = parse(connect);
+    let own = given(properties, CONNECT).map(parse);
+    own.is_some_and(|(own, own_path)| path == own_path && servers.iter().all(|server| own.contains(server)))
+}
+
+/// Sets a key whatever its origin. It keeps its variable for messages, and hides what a config provider supplied.
+fn replace(properties: &mut Properties, key: &str, value: &str) -> Result<(), CliError> {
+    match properties.get(key).cloned() {
+        Some(before) => super::loading::set_like(properties, key, value, &before),
+        None => Ok(properties.set(key, value, PropertyOrigin::DevelopmentMode)?),
+    }
+}
+
+/// Sets the listeners from the older keys, as Kafka 2.8 does (`KafkaConfig.listeners`, `advertisedListeners`).
+///
+/// # Errors
+/// A port is not a number.
+pub fn derive_listeners(properties: &mut Properties, is_bitnami: bool) -> Result<(), CliError> {
+    let port_of = |key: &str| {
+        // For a service called `kafka`, Kubernetes and Docker's links set KAFKA_PORT=tcp://10.0.0.1:9092.
+        let text = given(properties, key).filter(|text| !text.starts_with("tcp://"));
+        let invalid =
+            |_| CliError::new(format!("{} is not a port: write a number such as 9092", name(properties, key)));
+        text.map(str::parse::<u16>).transpose().map_err(invalid)
+    };
+    let listener = |host: Option<&str>, port: Option<u16>| {
+        format!("PLAINTEXT://{}", host_and_port(host.unwrap_or_default(), port.unwrap_or(9092)))
+    };
+    let (host, port) = (given(properties, "host.name"), port_of("port")?);
+    let (advertised_host, advertised_port) = (given(properties, "advertised.host.name"), port_of("advertised.port")?);
+    let advertised = given(properties, ADVERTISED);
+    let mut derived = Vec::new();
+    if given(properties, "listeners").is_none() {
+        // Confluent's image binds the advertised ports, and the others bind the default listener.
+        let is_default = |text: &str| text.starts_with("PLAINTEXT://") && !text.contains(',');
+        let followed = advertised.filter(|text| !(is_default(text) && (is_bitnami || port.is_some())));
+        derived.push(("listeners", followed.map_or_else(|| listener(host, port), environment::wildcard_listeners)));
+    }
+    if advertised.is_none() && (advertised_host.is_some() || advertised_port.is_some()) {
+        derived.push((ADVERTISED, listener(advertised_host.or(host), advertised_port.or(port))));
+    }
+    derived.into_iter().try_for_each(|(key, value)| replace(properties, key, &value))
+}
+
+/// Returns where a process in the container reaches the broker without credentials. It prefers the inter-broker
+/// listener, whose advertised address the broker can reach too.
+pub fn local_address(properties: &Properties) -> Option<String> {
+    let protocols = properties.list(PROTOCOL_MAP);
+    let is_plaintext = |name: &str| {
+        protocols.iter().any(|entry| entry.replace(' ', "").eq_ignore_ascii_case(&format!("{name}:PLAINTEXT")))
+    };
+    let inter_broker = given(properties, "inter.broker.listener.name").unwrap_or("PLAINTEXT");
+    let listeners = properties.list("listeners").into_iter().filter_map(|listener| listener.split_once("://"));
+    let open = listeners.filter(|(name, _)| *name != CONTROLLER && is_plaintext(name));
+    let (_, address) = open.min_by_key(|(name, _)| !name.eq_ignore_ascii_case(inter_broker))?;
+    Some(match address.rsplit_once(':')? {
+        ("" | "0.0.0.0", port) => format!("127.0.0.1:{port}"),
+        ("[::]", port) => format!("[::1]:{port}"),
+        _ => address.to_owned(),
+    })
+}
+
+/// Adds a controller on a `port` of the loopback interface, where no other container can reach it.
+///
+/// # Errors
+/// The settings point to several brokers, or need a controller that authenticates. The message has the lines to write.
+pub fn add_controller(properties: &mut Properties, host_name: &str, port: u16) -> Result<ZooKeeperBroker, CliError> {
+    let id = properties.node_id().map_or(GENERATED_ID, |id| id.0);
+    let topics = InitialTopics::parse(properties, local_address(properties))?;
+    let (connect, lines) = (name(properties, CONNECT), kraft_settings(properties, id, host_name));
+    if let Some(sign) = sign_of_several_brokers(properties, id, topics.as_ref()) {
+        return Err(CliError::new(format!(
+            "{sign}, as in a cluster of several brokers, which gregor cannot form through ZooKeeper: if this is the \
+             only broker, write 1; otherwise give each broker an empty volume, and replace {connect} with settings \
+             like {lines}"
+        )));
+    }
+    // The broker would be anonymous to its controller. To make that user a super user would open the cluster.
+    if given(properties, "authorizer.class.name").is_some() {
+        return Err(CliError::new(format!(
+            "an authorizer needs a controller listener on which the broker is one of super.users: replace {connect} \
+             with settings like {lines}, and give that listener TLS or SASL"
+        )));
+    }
+    let notice = format!(
+        "{connect} is set, but gregor uses no ZooKeeper: node {id} is its own controller and a cluster by itself. Other \
+         brokers with this ZooKeeper are separate clusters; to form one, set process.roles and controller.quorum.voters"
+    );
+    let extended = |key: &str, entry: String| format!("{},{entry}", properties.list(key).join(","));
+    let settings = [
+        ("process.roles", "broker,controller".to_owned()),
+        ("node.id", id.to_string()),
+        ("controller.listener.names", CONTROLLER.to_owned()),
+        ("listeners", extended("listeners", format!("{CONTROLLER}://127.0.0.1:{port}"))),
+        (PROTOCOL_MAP, extended(PROTOCOL_MAP, format!("{CONTROLLER}:PLAINTEXT"))),
+    ];
+    let generated = (properties.int("broker.id") < 0).then(|| ("broker.id", id.to_string()));
+    settings.into_iter().chain(generated).try_for_each(|(key, value)| replace(properties, key, &value))?;
+    Ok(ZooKeeperBroker { notice, topics })
+}
+
+/// Describes a setting that a single broker would not have.
+fn sign_of_several_brokers(properties: &Properties, id: i32, topics: Option<&InitialTopics>) -> Option<String> {
+    let count = BROKER_COUNT_KEYS.into_iter().find(|key| given(properties, key).is_some() && properties.int(key) > 1);
+    // Many files of several brokers differ from that of one only in that they count the brokers.
+    let ordinal =
+        ["node.id", "broker.id"].into_iter().find(|key| matches!(id, 2 | 3) && given(properties, key).is_some());
+    let setting = count.or(ordinal).map(|key| format!("{} is {}", name(properties, key), properties.int(key)));
+    setting.or_else(|| topics?.describe_replicated())
+}
+
+/// Returns the settings that make this broker one of several with both roles, in the spelling that the user has.
+fn kraft_settings(properties: &Properties, id: i32, host_name: &str) -> String {
+    let written =
+        |key: &str| properties.get(key).map(|it| it.as_written()).or(properties.text(key)).unwrap_or_default();
+    let listeners = written("listeners");
+    let port = (9190..).find(|port| !listeners.contains(&format!(":{port}"))).expect("the listeners are finite");
+    let settings = [
+        ("process.roles", "broker,controller".to_owned()),
+        ("broker.id", id.to_string()),
+        ("controller.listener.names", "QUORUM".to_owned()),
+        ("listeners", format!("{listeners},QUORUM://:{port}")),
+        (PROTOCOL_MAP, format!("{},QUORUM:PLAINTEXT", written(PROTOCOL_MAP))),
+        ("controller.quorum.voters", format!("{id}@{host_name}:{port}")),
+    ];
+    let line = |(key, value): (&str, String)| match (properties.variable(key), properties.variable(CONNECT)) {
+        (None, Some(_)) => format!("{}={value}", environment::variable(key)),
+        (variable, _) => format!("{}={value}", variable.unwrap_or(key)),
+    };
+    // The older keys, from which this may be derived, count only with ZooKeeper.
+    let advertised = given(properties, ADVERTISED).map(|_| (ADVERTISED, written(ADVERTISED).to_owned()));
+    let lines: Vec<String> = advertised.into_iter().chain(settings).map(line).collect();
+    format!("`{}`, with ID@HOST:{port} of every broker among the voters", lines.join(" "))
+}
+
+#[cfg(test)]
+mod tests;
