@@ -383,3 +383,15 @@ def test_zookeeper_log_directory_is_refused_untouched(start, work, name, path):
     before, container = changes(), start(zookeeper_broker(name))
     assert container.process.wait(60) == 1
     assert "Apache Kafka wrote meta.properties" in container.log.read_text() and changes() == before
+
+
+def test_stop_script_of_host_leaves_node_in_container_alone(image, start):
+    container = start(zookeeper_broker("confluent", KAFKA_BROKER_ID=804_711))
+    wait_until_healthy(container, image)
+    stop = ["/bin/kafka-server-stop.sh", "--node-id", "804711"]
+    # The same program and the same user, among the processes of the host.
+    script = f'mount -t proc proc "$0/proc" && exec chroot --userspec={image.user} "$0" "$@"'
+    outside = subprocess.run(["unshare", "--mount", "sh", "-c", script, image.root, *stop], capture_output=True)
+    assert b"No kafka server" in outside.stderr
+    container.execute(*stop)
+    assert container.process.wait(60) == 0

@@ -68,10 +68,14 @@ pub(crate) fn load_processes(which: ProcessesToUpdate<'_>) -> System {
 fn recognize(folder: &Path, process: &Process) -> Option<ClusterProcess> {
     let role = role_in(folder, process.cmd())?;
     let pid = Pid::from_raw(process.pid().as_u32().try_into().ok()?)?;
+    shares_pid_namespace(process).then_some(ClusterProcess { pid, role, is_paused: process.status() == ProcessStatus::Stop })
+}
+
+/// Returns false for a process of another container, which a host lists among its own.
+pub fn shares_pid_namespace(process: &Process) -> bool {
     // Other systems have no namespaces, and that of another user's process cannot be read.
     let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/pid")).ok();
-    let is_local = namespace(&process.pid().to_string()).is_none_or(|other| Some(other) == namespace("self"));
-    is_local.then_some(ClusterProcess { pid, role, is_paused: process.status() == ProcessStatus::Stop })
+    namespace(&process.pid().to_string()).is_none_or(|other| Some(other) == namespace("self"))
 }
 
 /// An editor, another command or someone's Kafka may have a file of the cluster in its command line too.

@@ -34,6 +34,7 @@ pub use cluster::{
 pub use control::ControlClient;
 pub use credentials::{FILE_VARIABLE, LocalSecurity, Mechanism, SecurityFlags};
 pub use error::{FailureKind, SupervisorError};
+pub use identity::shares_pid_namespace;
 pub use kafka::KafkaInstallation;
 pub use monitor::{ClusterMonitor, ObservedCluster};
 pub use player::{

@@ -37,7 +37,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let details = details.with_environ(Always);
     let system = System::new_with_specifics(RefreshKind::nothing().with_processes(details.without_tasks()));
     let mut stopped = 0;
-    for process in system.processes().values() {
+    for process in system.processes().values().filter(|process| supervisor::shares_pid_namespace(process)) {
         let Some(config) = server_config(process, &current_exe) else { continue };
         if matches_filters(process, &config, &filters) && process.kill_with(Signal::Term) == Some(true) {
             stopped += 1;
@@ -100,6 +100,9 @@ fn matches_filters(process: &Process, config: &Path, filters: &[(&str, &str)]) -
         let (variable, value) = entry.to_str()?.split_once('=')?;
         Some((environment::property(variable)?, value.to_owned()))
     }));
+    if let (None, Some(id)) = (pairs.get("node.id"), pairs.get("broker.id").cloned()) {
+        pairs.insert("node.id".to_owned(), id);
+    }
     filters
         .iter()
         .all(|(key, value)| pairs.get(*key).is_some_and(|list| list.split(',').any(|item| item.trim() == *value)))
