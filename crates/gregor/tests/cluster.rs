@@ -100,6 +100,8 @@ impl TestCluster {
     fn cluster(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
         command.args(["cluster", "--dir"]).arg(&self.folder).args(arguments);
+        // A producer's setting, with which no node would start.
+        command.env("KAFKA_COMPRESSION_TYPE", "none");
         command.output().expect("the binary runs")
     }
 

@@ -113,8 +113,8 @@ impl LocalCluster {
         command.process_group(0).args(program).arg(self.properties_file(id));
         // The node inherits the lock with its standard input, whatever its roles and its program are.
         command.stdin(self.lock_node_folder(id)?).stdout(log.try_clone()?).stderr(log);
-        // A node would take a test's variables, which are meant for its clients, as properties.
-        let is_for_clients = |name: &OsString| self.is_temporary && name.as_encoded_bytes().starts_with(b"KAFKA_");
+        // A node would take the variables of a shell or a test, which are meant for clients, as properties.
+        let is_for_clients = |name: &OsString| name.as_encoded_bytes().starts_with(b"KAFKA_");
         for name in std::env::vars_os().map(|(name, _)| name).filter(is_for_clients) {
             command.env_remove(name);
         }
