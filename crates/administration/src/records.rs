@@ -1,10 +1,12 @@
 //! The search in records, and the JSON form of what it finds.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use client::{Bytes, ConsumerRecord, RecordHeader};
+mod json;
+
+pub use json::write_json;
+
+use client::RecordHeader;
 use memchr::memmem::Finder;
 use regex::bytes::{Regex, RegexBuilder};
-use serde_json::{Map, Value, json};
 use std::ops::Range;
 
 /// The most memory that a compiled regular expression may take. At worst, the time for each byte grows with it.
@@ -63,34 +65,6 @@ impl RecordFilter {
     pub fn is_literal(&self) -> bool {
         !self.is_regex
     }
-}
-
-/// Returns a record as a JSON object. A key or a value that is not UTF-8 is also in `key_base64` or `value_base64`.
-/// If a header is not, or its key is repeated, `headers_base64` lists all of them as pairs.
-pub fn to_json(record: &ConsumerRecord) -> Value {
-    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-    let headers = record.headers.iter().map(|header| (header.key.clone(), header.value.as_ref().map(text).into()));
-    let mut object = json!({
-        "topic": &*record.topic,
-        "partition": record.partition.0,
-        "offset": record.offset.0,
-        "timestamp": record.timestamp.0,
-        "key": record.key.as_ref().map(text),
-        "value": record.value.as_ref().map(text),
-        "headers": headers.collect::<Map<_, _>>(),
-    });
-    for (name, part) in [("key_base64", &record.key), ("value_base64", &record.value)] {
-        if let Some(bytes) = part.as_ref().filter(|bytes| str::from_utf8(bytes).is_err()) {
-            object[name] = STANDARD.encode(bytes).into();
-        }
-    }
-    let is_binary = |header: &RecordHeader| header.value.as_ref().is_some_and(|bytes| str::from_utf8(bytes).is_err());
-    if object["headers"].as_object().map(Map::len) < Some(record.headers.len()) || record.headers.iter().any(is_binary)
-    {
-        let pair = |header: &RecordHeader| json!([header.key, header.value.as_ref().map(|it| STANDARD.encode(it))]);
-        object["headers_base64"] = record.headers.iter().map(pair).collect();
-    }
-    object
 }
 
 #[cfg(test)]

@@ -8,12 +8,18 @@ use crate::{
 };
 use axum::{
     Router,
-    http::header,
-    middleware,
+    body::{self, Bytes},
+    extract::{Request, State},
+    http::{StatusCode, header},
+    middleware::{self, Next},
+    response::Response,
     routing::{get, post},
 };
+use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use std::sync::Arc;
 
+/// How many responses with a whole record may be on their way at once. Each can have tens of megabytes.
+const RECORD_RESPONSES_MAX: usize = 2;
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
@@ -43,6 +49,7 @@ const ASSETS: [(&str, &str, &[&str]); 5] = [
 ];
 
 pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
+    let in_turn = middleware::from_fn_with_state(Arc::new(Semaphore::new(RECORD_RESPONSES_MAX)), respond_in_turn);
     let mut router = Router::new()
         .route("/", get(overview::page))
         .route("/what-if", get(what_if::page))
@@ -54,9 +61,9 @@ pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
         .route("/messages", get(messages::page))
         .route("/messages/stream", get(messages::stream))
         .route("/messages/export", get(messages::export))
-        .route("/record", get(pages::record::details))
+        .route("/record", get(pages::record::details).layer(in_turn.clone()))
         .route("/record/outcomes", get(pages::outcomes::look_up))
-        .route("/record/value", get(pages::record::value))
+        .route("/record/value", get(pages::record::value).layer(in_turn))
         .route("/groups", get(groups::list))
         .route("/group", get(groups::details))
         .route("/timeline", get(pages::timeline::page))
@@ -70,4 +77,28 @@ pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
     }
     let guard = middleware::from_fn_with_state(Arc::new(policy), access::guard);
     router.fallback(pages::not_found).layer(guard).with_state(console)
+}
+
+/// The body of a response, which keeps its permit until it has been sent.
+struct PermittedBody {
+    bytes: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for PermittedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Waits for a permit before it handles a request, which bounds the memory of responses that no browser reads.
+async fn respond_in_turn(
+    State(turns): State<Arc<Semaphore>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, StatusCode> {
+    let permit = turns.acquire_owned().await.expect("the semaphore is never closed");
+    let (head, body) = next.run(request).await.into_parts();
+    let bytes = body::to_bytes(body, usize::MAX).await.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+    Ok(Response::from_parts(head, Bytes::from_owner(PermittedBody { bytes, _permit: permit }).into()))
 }

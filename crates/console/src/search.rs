@@ -5,11 +5,13 @@
 //! growing size, each before the previous one. A partition that cannot be read gets a notice, and the others go on.
 //! Records of open and aborted transactions are included.
 
+mod export;
 mod isolation;
 mod notices;
 mod query;
 mod ranking;
 
+pub(crate) use export::{Chunks, write_lines};
 pub(crate) use isolation::isolated;
 pub(crate) use query::{LIMITS, ScanStart, SearchQuery};
 pub(crate) use ranking::{Rank, Ranking};

@@ -68,7 +68,11 @@ pub(crate) fn load_processes(which: ProcessesToUpdate<'_>) -> System {
 fn recognize(folder: &Path, process: &Process) -> Option<ClusterProcess> {
     let role = role_in(folder, process.cmd())?;
     let pid = Pid::from_raw(process.pid().as_u32().try_into().ok()?)?;
-    shares_pid_namespace(process).then_some(ClusterProcess { pid, role, is_paused: process.status() == ProcessStatus::Stop })
+    shares_pid_namespace(process).then_some(ClusterProcess {
+        pid,
+        role,
+        is_paused: process.status() == ProcessStatus::Stop,
+    })
 }
 
 /// Returns false for a process of another container, which a host lists among its own.

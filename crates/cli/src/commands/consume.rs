@@ -357,7 +357,7 @@ impl ConsumeArgs {
     fn print(&self, record: &ConsumerRecord, out: &mut impl Write) -> std::io::Result<()> {
         let text = |bytes: &bytes::Bytes| String::from_utf8_lossy(bytes).into_owned();
         if self.output == OutputFormat::Json {
-            return writeln!(out, "{}", records::to_json(record));
+            return records::write_json(record, out);
         }
         if self.verbose {
             let ConsumerRecord { topic, partition, offset, timestamp, .. } = record;

@@ -9,9 +9,8 @@ use super::{
 };
 use crate::{
     parameters::{Parameters, url},
-    search::{LIMITS, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated},
+    search::{Chunks, LIMITS, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated, write_lines},
 };
-use administration::records;
 use axum::{
     body::Body,
     http::{StatusCode, header},
@@ -24,17 +23,13 @@ use runtime::{
     task, time,
 };
 use serde_json::{Value, json};
-use std::{cmp::Reverse, io, time::Duration};
+use std::{cmp::Reverse, time::Duration};
 
 /// The time between two events. The failure to send one shows that the browser has gone.
 const EVENT_INTERVAL: Duration = Duration::from_millis(150);
-/// The size from which a part of an export is sent.
-const CHUNK_BYTES: usize = 64 << 10;
 /// The most topics that the page suggests: in its field, and while it has no topic.
 const SUGGESTIONS_MAX: usize = 2_000;
 const LARGEST_MAX: usize = 15;
-
-type Chunks = mpsc::Sender<io::Result<String>>;
 
 pub(crate) async fn page(visit: Visit) -> Html<String> {
     let (given, topic) = (&visit.given, visit.given.text("topic").trim());
@@ -239,7 +234,7 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
             "status": status(query, &scan, ranking.count(), next.is_none().then(|| started_at.elapsed())),
             "notices": html! { @for notice in scan.notices.lines() { div.notice.bad { (notice) } } }.0,
         });
-        if chunks.send(Ok(event(&data))).await.is_err() || next.is_none() {
+        if chunks.send(Ok(event(&data).into())).await.is_err() || next.is_none() {
             return;
         }
         (sent_at, is_first) = (time::now(), false);
@@ -274,23 +269,11 @@ pub(crate) async fn export(visit: Visit) -> Response {
     let body = streamed(move |chunks| async move {
         let result = write_lines(Box::pin(Scan::open(visit.console.monitor.clone(), &query)).await, &chunks).await;
         // An error ends the response abruptly, so that the browser does not take the file for complete.
-        chunks.send(result).await.ok();
+        if let Err(error) = result {
+            chunks.send(Err(error)).await.ok();
+        }
         drop(permit);
     });
     let name = "attachment; filename=\"records.jsonl\"";
     ([(header::CONTENT_TYPE, "application/jsonl"), (header::CONTENT_DISPOSITION, name)], body).into_response()
-}
-
-/// Sends the lines, and returns the last ones.
-async fn write_lines(mut scan: Scan, chunks: &Chunks) -> io::Result<String> {
-    let mut lines = String::new();
-    while let Some((_, batch)) = scan.next().await.filter(|_| scan.notices.is_empty()) {
-        for record in batch {
-            lines += &format!("{}\n", records::to_json(&record));
-            if lines.len() >= CHUNK_BYTES {
-                chunks.send(Ok(std::mem::take(&mut lines))).await.map_err(io::Error::other)?;
-            }
-        }
-    }
-    scan.notices.lines().next().map_or(Ok(lines), |notice| Err(io::Error::other(notice)))
 }

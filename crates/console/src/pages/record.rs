@@ -128,7 +128,7 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
     );
     let headers = html! {
         @for header in record.headers.iter().take(HEADERS_MAX) {
-            tr { td.name { code { (header.key) } } td.name { code { (header_value(header.value.as_ref())) } } }
+            tr { td.name { code { (header_key(&header.key)) } } td.name { code { (header_value(header.value.as_ref())) } } }
         }
     };
     let markup = html! {
@@ -153,6 +153,11 @@ fn header_value(value: Option<&Bytes>) -> Markup {
         Some(bytes) => html! { (String::from_utf8_lossy(bytes)) },
         None => excerpt(value, None),
     }
+}
+
+fn header_key(key: &str) -> Markup {
+    let end = key.char_indices().nth(EXCERPT_BYTES).map_or(key.len(), |(at, _)| at);
+    html! { (key[..end]) @if end < key.len() { "…" } }
 }
 
 /// Returns the value as a file.

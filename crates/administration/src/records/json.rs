@@ -1,0 +1,87 @@
+//! The JSON form of a record. It can be seven times as large as the record, so it is only ever written, never built.
+
+use base64::{display::Base64Display, engine::general_purpose::STANDARD};
+use client::{ConsumerRecord, RecordHeader};
+use collections::SortedMap;
+use serde::{Serialize, Serializer, ser::SerializeMap};
+use std::{fmt, io};
+
+/// Writes a record as one line with a JSON object, in many small writes. A key or a value that is not UTF-8 is also in
+/// `key_base64` or `value_base64`. If a header is not, or its key is repeated, `headers_base64` lists all of them as pairs.
+///
+/// # Errors
+/// Those of `out`.
+pub fn write_json(record: &ConsumerRecord, out: &mut dyn io::Write) -> io::Result<()> {
+    let is_binary = |part: Option<&[u8]>| part.is_some_and(|bytes| str::from_utf8(bytes).is_err());
+    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    let headers = LastHeaders::new(&record.headers);
+    let mut serializer = serde_json::Serializer::new(&mut *out);
+    let mut object = serializer.serialize_map(None)?;
+    object.serialize_entry("topic", &*record.topic)?;
+    object.serialize_entry("partition", &record.partition.0)?;
+    object.serialize_entry("offset", &record.offset.0)?;
+    object.serialize_entry("timestamp", &record.timestamp.0)?;
+    object.serialize_entry("key", &key.map(LossyText))?;
+    object.serialize_entry("value", &value.map(LossyText))?;
+    object.serialize_entry("headers", &headers)?;
+    for (name, part) in [("key_base64", key), ("value_base64", value)] {
+        if is_binary(part) {
+            object.serialize_entry(name, &part.map(Base64Text))?;
+        }
+    }
+    if headers.0.len() < record.headers.len() || record.headers.iter().any(|it| is_binary(it.value.as_deref())) {
+        object.serialize_entry("headers_base64", &HeaderPairs(&record.headers))?;
+    }
+    object.end()?;
+    out.write_all(b"\n")
+}
+
+/// Bytes as [`String::from_utf8_lossy`] shows them.
+struct LossyText<'a>(&'a [u8]);
+
+impl fmt::Display for LossyText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.utf8_chunks().try_for_each(|chunk| {
+            f.write_str(chunk.valid())?;
+            f.write_str(if chunk.invalid().is_empty() { "" } else { "\u{fffd}" })
+        })
+    }
+}
+
+impl Serialize for LossyText<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+struct Base64Text<'a>(&'a [u8]);
+
+impl Serialize for Base64Text<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&Base64Display::new(self.0, &STANDARD))
+    }
+}
+
+/// The last header with each key, in the order in which the keys first occur.
+struct LastHeaders<'a>(Vec<&'a RecordHeader>);
+
+impl<'a> LastHeaders<'a> {
+    fn new(headers: &'a [RecordHeader]) -> Self {
+        let mut last: SortedMap<&str, &RecordHeader> = headers.iter().map(|it| (it.key.as_str(), it)).collect();
+        Self(headers.iter().filter_map(|it| last.remove(it.key.as_str())).collect())
+    }
+}
+
+impl Serialize for LastHeaders<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|it| (&it.key, it.value.as_deref().map(LossyText))))
+    }
+}
+
+struct HeaderPairs<'a>(&'a [RecordHeader]);
+
+impl Serialize for HeaderPairs<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(|it| (&it.key, it.value.as_deref().map(Base64Text))))
+    }
+}
