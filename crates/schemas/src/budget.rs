@@ -12,6 +12,7 @@ use crate::error::{Result, fail};
 /// A step is one value or type that is visited, or this much text.
 const BYTES_PER_STEP: usize = 32;
 const STEPS_MAX: usize = 1_000_000;
+/// Without optimization a level takes up to 12 KB of stack, and a thread has 2 MB.
 const DEPTH_MAX: usize = 100;
 
 /// Once a limit is exceeded every later call fails, so code that tries alternatives cannot overlook it.
@@ -19,7 +20,6 @@ pub(crate) struct Budget {
     steps: Cell<usize>,
     steps_max: usize,
     depth: Cell<usize>,
-    depth_max: usize,
 }
 
 /// One level of a recursion, until it is dropped.
@@ -27,7 +27,7 @@ pub(crate) struct Level<'a>(&'a Budget);
 
 impl Drop for Level<'_> {
     fn drop(&mut self) {
-        if self.0.depth.get() <= self.0.depth_max {
+        if self.0.depth.get() <= DEPTH_MAX {
             self.0.depth.update(|depth| depth - 1);
         }
     }
@@ -35,21 +35,16 @@ impl Drop for Level<'_> {
 
 impl Budget {
     pub fn new() -> Budget {
-        Budget { steps: Cell::new(0), steps_max: STEPS_MAX, depth: Cell::new(0), depth_max: DEPTH_MAX }
+        Budget { steps: Cell::new(0), steps_max: STEPS_MAX, depth: Cell::new(0) }
     }
 
     pub fn for_example() -> Budget {
         Budget { steps_max: STEPS_MAX / 20, ..Budget::new() }
     }
 
-    /// A comparison follows references, so it goes deeper than the text of a schema does.
-    pub fn for_comparison() -> Budget {
-        Budget { depth_max: 3 * DEPTH_MAX, ..Budget::new() }
-    }
-
     pub fn check(&self) -> Result<()> {
-        if self.depth.get() > self.depth_max {
-            fail!("nested too deeply: the limit is {} levels", self.depth_max);
+        if self.depth.get() > DEPTH_MAX {
+            fail!("nested too deeply: the limit is {DEPTH_MAX} levels");
         }
         if self.steps.get() > self.steps_max {
             fail!("too large or too complex: the limit is {} steps", self.steps_max);

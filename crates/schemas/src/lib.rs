@@ -268,3 +268,8 @@ fn qualified(scope: &str, name: &str) -> String {
 fn parse_json(text: &[u8]) -> Result<Value> {
     serde_json::from_slice(text).map_err(|error| Failure::new(format!("invalid JSON: {error}")))
 }
+
+/// The double with the text of `number`, so that 0.1 does not become 0.10000000149011612.
+fn widened(number: f32) -> f64 {
+    number.to_string().parse().expect("the text of a float is a float")
+}

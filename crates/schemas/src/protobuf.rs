@@ -34,20 +34,31 @@ pub(crate) struct ProtobufSchema {
 
 pub(crate) fn parse(text: &str, references: &References) -> Result<(ProtobufSchema, Texts)> {
     let budget = &Budget::new();
-    let mut loader = Loader { references, budget, pool: DescriptorPool::new(), public_paths: SortedMap::new() };
-    let (written, encoded) = read(ROOT, text, budget)?;
-    loader.load(&written, &encoded)?;
-    guard::check_maps(&loader.pool)?;
-    let file = loader.pool.get_file_by_name(ROOT).expect("the file was just loaded");
+    let (file, written) = load(text, references, budget)?;
     let canonical = printer::print(&file, &written, false, budget)?;
     if binary(text).is_some() {
         // A descriptor can say what no text can, and the text is what a registry stores.
         return parse(&canonical, references);
     }
     let normalized = printer::print(&file, &written, true, budget)?;
+    // A registry parses the stored text again, and that can be nested deeper or have longer names.
+    [&canonical, &normalized]
+        .into_iter()
+        .filter(|printed| *printed != text)
+        .try_for_each(|printed| load(printed, references, &Budget::new()).map(drop))?;
     let serialized = Some(BASE64_STANDARD.encode(file.encode_to_vec()));
     let message = file.messages().next();
     Ok((ProtobufSchema { file, message }, Texts { canonical, normalized, serialized }))
+}
+
+/// The file with its imports, and its descriptor as it was written.
+fn load(text: &str, references: &References, budget: &Budget) -> Result<(FileDescriptor, FileDescriptorProto)> {
+    let mut loader = Loader { references, budget, pool: DescriptorPool::new(), public_paths: SortedMap::new() };
+    let (written, encoded) = read(ROOT, text, budget)?;
+    loader.load(&written, &encoded)?;
+    guard::check_maps(&loader.pool)?;
+    let file = loader.pool.get_file_by_name(ROOT).expect("the file was just loaded");
+    Ok((file, written))
 }
 
 /// No statement of a `.proto` file is base64: it has a `;` or a `{`.
@@ -62,10 +73,10 @@ fn read(name: &str, text: &str, budget: &Budget) -> Result<(FileDescriptorProto,
         fail!("the schema is empty");
     }
     let Some(bytes) = binary(text) else {
+        guard::check_text(text)?;
         // Only the `Debug` text has the line and the column.
         let located = |error| Failure::new(format!("{error:?}").replacen(&format!("{name}:"), "line ", 1));
         let file = File::from_source(name, text).map_err(located)?;
-        guard::check_text(text)?;
         let file = FileDescriptorProto { source_code_info: None, ..file.into() };
         let encoded = file.encode_to_vec();
         return Ok((file, encoded));

@@ -12,8 +12,7 @@ use crate::error::{Result, listed};
 
 impl AvroSchema {
     pub fn incompatibilities(&self, writer: &AvroSchema) -> Result<Reasons> {
-        Comparison { reader: self, writer, budget: Budget::for_comparison(), memo: Memo::new() }
-            .compare(self.root, writer.root)
+        Comparison { reader: self, writer, budget: Budget::new(), memo: Memo::new() }.compare(self.root, writer.root)
     }
 }
 

@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 use super::{AvroSchema, Logical, Shape, Type, TypeId};
 use crate::budget::Budget;
 use crate::error::{Failure, Result, fail};
+use crate::widened;
 use crate::wire::{take, take_count, take_long};
 
 impl AvroSchema {
@@ -44,8 +45,7 @@ impl Decoder<'_> {
                 Err(_) => fail!("the number is too large for an int"),
             },
             Shape::Long => take_long(&mut self.input)?.into(),
-            // By way of its text, so that 0.1 does not become 0.10000000149011612.
-            Shape::Float => float(f32::from_le_bytes(self.array()?).to_string().parse().map_err(Failure::new)?),
+            Shape::Float => float(widened(f32::from_le_bytes(self.array()?))),
             Shape::Double => float(f64::from_le_bytes(self.array()?)),
             Shape::Bytes => take_count(&mut self.input).and_then(|length| self.bytes(declared, length))?,
             Shape::Fixed(size) => self.bytes(declared, *size)?,

@@ -14,7 +14,7 @@ use crate::error::{Result, listed};
 
 impl JsonSchema {
     pub fn incompatibilities(&self, writer: &JsonSchema) -> Result<Reasons> {
-        let (budget, memo, matcher) = (&Budget::for_comparison(), &Memo::new(), &PropertyMatcher::default());
+        let (budget, memo, matcher) = (&Budget::new(), &Memo::new(), &PropertyMatcher::default());
         let comparison =
             Comparison { reader: &self.nodes, writer: &writer.nodes, swapped: false, budget, memo, matcher };
         if comparison.same(self.root, writer.root)? {
@@ -135,8 +135,10 @@ impl Comparison<'_> {
         for (reader, writer) in pairs {
             unwrapped.push((self.unwrapped(self.reader, reader)?.0, self.unwrapped(self.writer, writer)?.0));
         }
-        // An unchanged branch has its old size. Trying it first saves comparing each branch with all others.
-        unwrapped.sort_by_key(|(reader, writer)| self.reader[reader.0].bytes.abs_diff(self.writer[writer.0].bytes));
+        // An unchanged branch keeps its size and about its place. Trying it first saves comparing all pairs.
+        unwrapped.sort_by_key(|(reader, writer)| {
+            (self.reader[reader.0].bytes.abs_diff(self.writer[writer.0].bytes), reader.0.abs_diff(writer.0))
+        });
         let mut closest = None;
         for (reader, writer) in unwrapped {
             let reasons = self.parts(reader, writer)?;

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::pattern::PropertyMatcher;
 use super::validator::Validator;
-use super::{JsonSchema, NOTHING, Node, NodeId, TYPES, numbers, strings};
+use super::{ANYTHING, JsonSchema, NOTHING, Node, NodeId, TYPES, numbers, strings};
 use crate::budget::Budget;
 use crate::error::{Failure, Result};
 use crate::{EXAMPLE_TEXT, EXAMPLE_UUID};
@@ -27,7 +27,7 @@ const FORMATS: &[(&str, &str)] = &[
 impl JsonSchema {
     /// Optional parts have values in the first `levels` nested objects and arrays.
     pub fn example(&self, levels: usize, budget: &Budget) -> Result<Value> {
-        let (validator, matcher, checks) = (self.validator()?, PropertyMatcher::default(), Budget::new());
+        let (validator, matcher, checks) = (self.validator()?, PropertyMatcher::default(), &Budget::new());
         let mut generator =
             Generator { nodes: &self.nodes, validator, matcher, levels, budget, checks, enclosing: Vec::new() };
         let example = generator.value(&[self.root], 0);
@@ -43,7 +43,7 @@ struct Generator<'a> {
     levels: usize,
     budget: &'a Budget,
     /// For validation, which visits a value again at each level above it.
-    checks: Budget,
+    checks: &'a Budget,
     /// The schemas of the values that are being built. No value is put inside one with the same schemas.
     enclosing: Vec<Vec<NodeId>>,
 }
@@ -68,7 +68,9 @@ impl<'a> Generator<'a> {
         mut open: Vec<Vec<Vec<NodeId>>>,
         variant: usize,
     ) -> Option<Value> {
-        let _level = self.budget.descend().ok()?;
+        // Validation runs on top of this recursion, so they share the depth.
+        let _level = self.checks.descend().ok()?;
+        self.budget.spend(1).ok()?;
         while let Some(id) = pending.pop() {
             let node = &self.nodes[id];
             self.budget.spend(1 + node.bytes / 128).ok().filter(|()| id != NOTHING)?;
@@ -96,7 +98,7 @@ impl<'a> Generator<'a> {
 
     fn accepts(&self, value: &Value) -> bool {
         let mut ids = self.enclosing.last().into_iter().flatten();
-        ids.all(|&id| self.validator.validate(self.nodes, id, value, &self.checks).is_ok())
+        ids.all(|&id| self.validator.validate(self.nodes, id, value, self.checks).is_ok())
     }
 
     fn build(&mut self, nodes: &[&Node], variant: usize) -> Option<Value> {
@@ -196,13 +198,14 @@ impl<'a> Generator<'a> {
 
     fn property(&mut self, nodes: &[&Node], name: &str, variant: usize) -> Option<Value> {
         self.budget.spend_on_bytes(name.len()).ok()?;
-        let ids: Result<Vec<_>> = nodes.iter().map(|node| self.matcher.schemas(node, name, &self.checks)).collect();
+        let ids: Result<Vec<_>> = nodes.iter().map(|node| self.matcher.schemas(node, name, self.checks)).collect();
         self.part(ids.ok()?.concat(), variant)
     }
 
     fn part(&mut self, ids: Vec<NodeId>, variant: usize) -> Option<Value> {
         self.checks.spend(ids.len()).ok()?;
-        self.value(&Vec::from_iter(SortedSet::from_iter(ids)), variant)
+        let ids: SortedSet<_> = ids.into_iter().filter(|&id| id != ANYTHING).collect();
+        self.value(&Vec::from_iter(ids), variant)
     }
 }
 

@@ -45,10 +45,12 @@ fn bounds(type_name: &str, reader: &Node, writer: &Node) -> Reasons {
     reasons
 }
 
+type Rule<C> = fn(&C, &Node, &Node) -> Result<Reasons>;
+
 impl Comparison<'_> {
     pub fn keywords(&self, type_name: &str, reader: &Node, writer: &Node) -> Result<Reasons> {
         let mut reasons = bounds(type_name, reader, writer);
-        let rules: &[fn(&Self, &Node, &Node) -> Result<Reasons>] = match type_name {
+        let rules: &[Rule<Self>] = match type_name {
             "object" => &[Self::required, Self::properties, Self::other_properties, Self::dependencies],
             "array" => &[Self::items, Self::contains],
             _ => &[],

@@ -16,6 +16,8 @@ const PATTERN_BYTES_MAX: usize = 8192;
 const NESTING_MAX: u32 = 40;
 /// A compiled expression has several automata and their caches, however short it is.
 const STEPS_PER_PATTERN: usize = 200;
+/// To ignore case, the parser visits each character of a class, which can be all of Unicode.
+const STEPS_PER_CASELESS_CLASS: usize = 10_000;
 
 pub(super) struct Pattern {
     /// In the syntax of the crate `regex`.
@@ -76,6 +78,10 @@ impl Pattern {
     pub fn new(pattern: &str, budget: &Budget) -> Result<Pattern> {
         budget.spend(STEPS_PER_PATTERN + pattern.len())?;
         let text = translate(pattern);
+        let mut flags = text.split("(?").skip(1).flat_map(|group| group.chars().take_while(char::is_ascii_alphabetic));
+        if flags.any(|flag| flag == 'i') {
+            budget.spend(STEPS_PER_CASELESS_CLASS * text.matches(['[', '\\']).count())?;
+        }
         let Ok(tree) = regex_syntax::ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&text) else {
             fail!(
                 "a pattern is not supported: write it without look-around, backreferences and deep nesting: {pattern}"

@@ -65,13 +65,16 @@ impl Validator {
         let _level = budget.descend()?;
         let node = &nodes[id];
         // A visit can leave an error with its path.
-        budget.spend(2 + budget.depth() / 2 + node.bytes / 128)?;
+        budget.spend(2 + budget.depth() / 4 + node.bytes / 128)?;
         if value.is_object() && !node.allows("object") || value.is_array() && !node.allows("array") {
             return Ok(());
         }
-        let visit = |id, value: &Value| self.measure(nodes, id, value, budget);
-        for child in node.in_place() {
-            visit(child, value)?;
+        // The link to a subschema is a level of its own on the stack, unless it is the node's `$ref`.
+        let visit = |id, value: &Value| budget.descend().and_then(|_link| self.measure(nodes, id, value, budget));
+        if let (Some(target), 1) = (node.child("$ref"), node.in_place().len()) {
+            self.measure(nodes, target, value, budget)?;
+        } else {
+            node.in_place().into_iter().try_for_each(|child| visit(child, value))?;
         }
         match value {
             Value::String(text) => {

@@ -13,7 +13,7 @@ use crate::qualified;
 
 impl ProtobufSchema {
     pub fn incompatibilities(&self, writer: &ProtobufSchema) -> Result<Reasons> {
-        let budget = Budget::for_comparison();
+        let budget = Budget::new();
         let mut comparison = Comparison::default();
         let mut reasons = Reasons::default();
         let (package, written_package) = (self.file.package_name(), writer.file.package_name());

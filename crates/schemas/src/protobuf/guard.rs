@@ -1,5 +1,5 @@
-//! Pure. Rejects the files on which `prost-reflect`, which trusts its input to come from `protoc`, would panic, overflow
-//! the stack or do unbounded work.
+//! Pure. Rejects the files on which `protox` and `prost-reflect`, which trust their input, would panic, overflow the
+//! stack or do unbounded work.
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
@@ -14,9 +14,41 @@ const NESTING_MAX: usize = 40;
 /// The resolver keeps several copies of a declaration and of its full name.
 const STEPS_PER_DECLARATION: usize = 16;
 
-/// Limits the depth of options in a text that `protox` has parsed. They nest with brackets and with dotted names.
+/// Limits a text before `protox` parses it.
 pub(super) fn check_text(text: &str) -> Result<()> {
+    let code = without_comments_and_strings(text);
+    // Each field, enum value and option has a `=`, and the parser keeps several source locations for it.
+    Budget::new().spend(32 * code.matches('=').count() + 8 * code.matches([',', '{', '.']).count())?;
+    // Options nest with brackets and with dotted names.
     let (mut depth, mut dots) = (0usize, 0);
+    for character in code.chars() {
+        match character {
+            '{' | '<' | '[' => depth += 1,
+            '}' | '>' | ']' => (depth, dots) = (depth.saturating_sub(1), 0),
+            '.' => dots += 1,
+            ';' | '=' | ',' | ':' => dots = 0,
+            _ => {}
+        }
+        if depth.max(dots) > NESTING_MAX {
+            fail!("nested too deeply: the limit is {NESTING_MAX} levels of brackets or parts of a name");
+        }
+    }
+    // The parser copies the name after `extend` to each field, and the options of `extensions` to each range.
+    for statement in code.split([';', '{', '}']).map(|it| it.trim_start_matches(|c: char| !c.is_ascii_alphabetic())) {
+        match statement.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next() {
+            Some("extend") => check_name_length(statement)?,
+            Some("extensions") if statement.split_once('[').is_some_and(|(ranges, _)| ranges.contains(',')) => {
+                fail!("options for several extension ranges are not supported: write one statement for each range")
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Replaces each with a space.
+fn without_comments_and_strings(text: &str) -> String {
+    let mut code = String::new();
     let mut rest = text.chars();
     while let Some(character) = rest.next() {
         let after = |text, end| str::split_once(text, end).map_or("", |(_, after)| after).chars();
@@ -31,20 +63,14 @@ pub(super) fn check_text(text: &str) -> Result<()> {
                     }
                 }
             }
-            '{' | '<' | '[' => depth += 1,
-            '}' | '>' | ']' => depth = depth.saturating_sub(1),
-            '.' => dots += 1,
-            ';' | '=' | ',' | ':' => dots = 0,
-            _ => {}
+            _ => {
+                code.push(character);
+                continue;
+            }
         }
-        if character == '}' {
-            dots = 0;
-        }
-        if depth.max(dots) > NESTING_MAX {
-            fail!("nested too deeply: the limit is {NESTING_MAX} levels of brackets or parts of a name");
-        }
+        code.push(' ');
     }
-    Ok(())
+    code
 }
 
 /// An uninterpreted option in a descriptor is text that [`check_text`] has not seen.
@@ -77,7 +103,10 @@ pub(super) fn check_file(file: &FileDescriptorProto, budget: &Budget) -> Result<
     }
     file.extension.iter().try_for_each(|field| guard.field(package, field))?;
     file.enum_type.iter().try_for_each(|enumeration| guard.enumeration(package, enumeration))?;
-    file.message_type.iter().try_for_each(|message| guard.message(package, message, None))
+    if file.message_type.iter().any(is_map_entry) {
+        fail!("a map entry is outside of a message: write a field of the type `map<KEY, VALUE>`");
+    }
+    file.message_type.iter().try_for_each(|message| guard.message(package, message))
 }
 
 struct Guard<'a> {
@@ -124,9 +153,9 @@ impl Guard<'_> {
         self.budget.spend((numbers + ranges.len()) * ranges.len() / 16)
     }
 
-    fn message(&self, scope: &str, message: &DescriptorProto, parent: Option<&DescriptorProto>) -> Result<()> {
+    fn message(&self, scope: &str, message: &DescriptorProto) -> Result<()> {
         let name = self.declare(scope, message.name())?;
-        if is_map_entry(message) && !(parent.is_some() && is_valid_map_entry(message)) {
+        if is_map_entry(message) && !is_valid_map_entry(message) {
             fail!("`{name}` is not a valid map entry: write a field of the type `map<KEY, VALUE>`");
         }
         check_well_known(&name, message)?;
@@ -136,7 +165,7 @@ impl Guard<'_> {
         message.field.iter().chain(&message.extension).try_for_each(|field| self.field(&name, field))?;
         message.oneof_decl.iter().try_for_each(|oneof| self.declare(&name, oneof.name()).map(drop))?;
         message.enum_type.iter().try_for_each(|enumeration| self.enumeration(&name, enumeration))?;
-        message.nested_type.iter().try_for_each(|nested| self.message(&name, nested, Some(message)))
+        message.nested_type.iter().try_for_each(|nested| self.message(&name, nested))
     }
 }
 

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use super::{ProtobufSchema, occurrences, value_kind};
 use crate::budget::Budget;
 use crate::error::{Failure, Result, fail};
-use crate::parse_json;
+use crate::widened;
 use crate::wire::{put_count, put_long, take, take_count, take_varint};
 
 /// A `DynamicMessage` with one field allocates a whole node of a B-tree.
@@ -40,12 +40,9 @@ impl ProtobufSchema {
         let descriptor = self.indexed_message(&mut payload)?;
         let message = read(&descriptor, payload, budget)?;
         inspect(&message, budget)?;
-        // By way of text, so that the float 0.1 does not become 0.10000000149011612.
-        let mut text = serde_json::Serializer::new(Vec::new());
         let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
-        message.serialize_with_options(&mut text, &options).map_err(Failure::new)?;
-        let mut json = parse_json(&text.into_inner())?;
-        sort_maps(&mut json, &descriptor);
+        let mut json = message.serialize_with_options(serde_json::value::Serializer, &options).map_err(Failure::new)?;
+        tidy(&mut json, &Kind::Message(descriptor));
         Ok(json)
     }
 
@@ -184,23 +181,26 @@ fn write_field(parent: &MessageDescriptor, number: u32, value: &Value, output: &
     }
 }
 
-/// Replaces the hash order of maps, and keeps the order of fields.
-fn sort_maps(json: &mut Json, descriptor: &MessageDescriptor) {
-    match json {
-        _ if descriptor.full_name().starts_with("google.protobuf.") => json.sort_all_objects(),
-        Json::Array(items) => items.iter_mut().for_each(|item| sort_maps(item, descriptor)),
-        Json::Object(entries) => {
+/// Replaces the hash order of maps, keeping the order of fields, and gives each float its short text.
+fn tidy(json: &mut Json, kind: &Kind) {
+    let name = kind.as_message().map_or("", MessageDescriptor::full_name);
+    match (&mut *json, kind) {
+        (Json::Array(items), _) => items.iter_mut().for_each(|item| tidy(item, kind)),
+        (Json::Number(number), _) if *kind == Kind::Float || name == "google.protobuf.FloatValue" => {
+            *json = number.as_f64().map(|number| widened(number as f32)).into();
+        }
+        (Json::Object(entries), Kind::Message(descriptor)) if !name.starts_with("google.protobuf.") => {
             let is_map = descriptor.is_map_entry();
             if is_map {
                 entries.sort_keys();
             }
-            for (name, value) in entries {
-                match descriptor.get_field_by_name(if is_map { "value" } else { name }).map(|field| field.kind()) {
-                    Some(Kind::Message(nested)) => sort_maps(value, &nested),
-                    _ => value.sort_all_objects(),
+            for (key, value) in entries {
+                match descriptor.get_field_by_name(if is_map { "value" } else { key }) {
+                    Some(field) => tidy(value, &field.kind()),
+                    None => value.sort_all_objects(),
                 }
             }
         }
-        _ => {}
+        _ => json.sort_all_objects(),
     }
 }
