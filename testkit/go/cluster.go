@@ -29,6 +29,12 @@ type Options struct {
 	Properties map[string]string // Properties of every node, such as "num.partitions".
 	TLS        bool              // Whether clients connect with TLS.
 	SASL       string            // "scram" or "plain", if clients must authenticate.
+	// AdvertisedHost, such as "host.docker.internal", gives the brokers a second address, for containers. It is in
+	// Cluster.Environment, as ADVERTISED_BOOTSTRAP_SERVERS. A host name opens it to other machines, unless
+	// GREGOR_LISTEN_ADDRESS names one interface.
+	AdvertisedHost string
+	// AdvertisedPort also serves broker 1 on this port, and the others on the next ones, at AdvertisedHost or localhost.
+	AdvertisedPort int
 }
 
 func (o Options) arguments() []string {
@@ -44,6 +50,12 @@ func (o Options) arguments() []string {
 	}
 	if o.SASL != "" {
 		options = append(options, "--sasl", o.SASL)
+	}
+	if o.AdvertisedHost != "" {
+		options = append(options, "--advertised-host", o.AdvertisedHost)
+	}
+	if o.AdvertisedPort != 0 {
+		options = append(options, "--advertised-port", strconv.Itoa(o.AdvertisedPort))
 	}
 	return append([]string{"test", "--serve", "-n", strconv.Itoa(o.Nodes)}, options...)
 }
@@ -76,6 +88,14 @@ func (o Options) unmet(c *Cluster) (options []string) {
 	properties, _ := os.ReadFile(c.ClientProperties)
 	if o.SASL != "" && !strings.Contains(string(properties), "sasl.mechanism="+strings.ToUpper(o.SASL)) {
 		options = append(options, "--sasl", o.SASL)
+	}
+	first, _, _ := strings.Cut(c.Environment["ADVERTISED_BOOTSTRAP_SERVERS"], ",")
+	host, port, _ := net.SplitHostPort(first)
+	if o.AdvertisedHost != "" && o.AdvertisedHost != host {
+		options = append(options, "--advertised-host", o.AdvertisedHost)
+	}
+	if o.AdvertisedPort != 0 && strconv.Itoa(o.AdvertisedPort) != port {
+		options = append(options, "--advertised-port", strconv.Itoa(o.AdvertisedPort))
 	}
 	return options
 }

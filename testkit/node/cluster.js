@@ -6,6 +6,7 @@ const dgram = require('node:dgram')
 const { once } = require('node:events')
 const fs = require('node:fs')
 const http = require('node:http')
+const os = require('node:os')
 const path = require('node:path')
 // A test may replace the global timers with fake ones.
 const { clearTimeout, setTimeout } = require('node:timers')
@@ -52,7 +53,7 @@ async function send(address, method, route, { query = {}, body } = {}) {
 }
 
 function findProgram() {
-  const packaged = path.join(__dirname, 'bin', 'gregor')
+  const packaged = path.join(__dirname, 'bin', `${os.type()}-${os.machine()}`, 'gregor')
   return process.env.GREGOR || (fs.existsSync(packaged) ? packaged : 'gregor')
 }
 
@@ -90,17 +91,20 @@ function start(args) {
 const clusters = (childProcess[Symbol.for('gregor-testkit.clusters')] ??= new Map())
 
 /** Returns the cluster at an address, unless it contradicts an option. */
-async function attach(address, { nodes, racks, tls, sasl }, overrides) {
+async function attach(address, { nodes, racks = [], tls, sasl, advertisedHost: host, advertisedPort: port }, overrides) {
   const cluster = await send(address, 'GET', '/v1/cluster')
   // The variable lacks the brokers that tests have added.
   const count = (process.env.GREGOR_BOOTSTRAP || cluster.bootstrapServers).split(',').length
   const brokers = cluster.nodes.filter(node => node.address).slice(0, count)
   const properties = cluster.clientProperties ? fs.readFileSync(cluster.clientProperties, 'utf8') : ''
+  const [first] = (cluster.environment.ADVERTISED_BOOTSTRAP_SERVERS ?? '').split(',')
   const unmet = [
     nodes !== undefined && nodes !== count && `-n ${nodes}`,
     racks.length > 0 && brokers.some(({ rack }, index) => rack !== racks[index % racks.length]) && `--racks ${racks}`,
     tls && !cluster.securityProtocol.endsWith('SSL') && '--tls',
     sasl && !properties.includes(`sasl.mechanism=${sasl.toUpperCase()}`) && `--sasl ${sasl}`,
+    host && !first.startsWith(`${host}:`) && !first.startsWith(`[${host}]`) && `--advertised-host ${host}`,
+    port && !first.endsWith(`:${port}`) && `--advertised-port ${port}`,
   ].filter(Boolean)
   const advice = words => `pass \`${words.join(' ')}\` to \`gregor test\``
   if (unmet.length > 0) throw new GregorError(`the cluster in GREGOR_HTTP contradicts the options: ${advice(unmet)}`)
@@ -111,16 +115,19 @@ async function attach(address, { nodes, racks, tls, sasl }, overrides) {
 }
 
 /** Returns the cluster in GREGOR_HTTP, or else this process's cluster with these options. */
-function clusterFor({ nodes, racks = [], properties = {}, tls, sasl }) {
+function clusterFor(options) {
+  const { nodes, racks = [], properties = {}, tls, sasl, advertisedHost, advertisedPort } = options
   const address = process.env.GREGOR_HTTP
   const overrides = Object.keys(properties).sort().flatMap(key => ['-o', `${key}=${properties[key]}`])
   const args = ['test', '--serve', '-n', String(nodes ?? 3), ...overrides]
   if (racks.length > 0) args.push('--racks', racks.join(','))
   if (tls) args.push('--tls')
   if (sasl) args.push('--sasl', sasl)
+  if (advertisedHost) args.push('--advertised-host', advertisedHost)
+  if (advertisedPort) args.push('--advertised-port', String(advertisedPort))
   const key = JSON.stringify(address ? [address, nodes, args] : args)
   if (!clusters.has(key)) {
-    clusters.set(key, address ? attach(address, { nodes, racks, tls, sasl }, overrides) : start(args))
+    clusters.set(key, address ? attach(address, options, overrides) : start(args))
   }
   return clusters.get(key)
 }

@@ -33,6 +33,14 @@ export interface ClusterOptions {
   properties?: Configs
   tls?: boolean
   sasl?: 'scram' | 'plain'
+  /**
+   * Gives the brokers a second address, for containers, such as `host.docker.internal`. It is in the cluster's
+   * `environment`, as `ADVERTISED_BOOTSTRAP_SERVERS`. A host name opens it to other machines, unless
+   * `GREGOR_LISTEN_ADDRESS` names one interface.
+   */
+  advertisedHost?: string
+  /** Also serves broker 1 on this port, and the others on the next ones, at `advertisedHost` or at localhost. */
+  advertisedPort?: number
   /** The time after which the test fails and releases the cluster. The default is two minutes. */
   timeoutMs?: number
 }

@@ -416,6 +416,8 @@ def test_options_are_checked_under_gregor_test(start_pytest, gregor):
                 gregor_testkit.start(1, racks=["a"], sasl="scram", properties={"num.partitions": 7})
             with pytest.raises(gregor_testkit.GregorError, match="pass `-n 2 --racks b --tls --sasl plain` to"):
                 gregor_testkit.start(2, racks=["b"], tls=True, sasl="plain")
+            with pytest.raises(gregor_testkit.GregorError, match="`--advertised-host gateway --advertised-port 9`"):
+                gregor_testkit.start(advertised_host="gateway", advertised_port=9)
     """
     wrapper = [gregor, "test", "-n", "1", "--racks", "a", "--sasl", "scram", "--"]
     finish(start_pytest(source, wrapper=wrapper), "1 passed")

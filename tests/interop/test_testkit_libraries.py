@@ -63,7 +63,8 @@ def check_used_cluster(example, gregor, check, failing):
         attached = ["env", *(f"{name}={value}" for name, value in cluster.environment.items())]
         with check("options that the cluster contradicts fail the test"):
             output = example.fail(*attached, *failing("demanding"))
-            assert "pass `-n 2 --racks b --tls --sasl plain` to `gregor test`" in output, output
+            address = "--advertised-host gateway --advertised-port 9"
+            assert f"pass `-n 2 --racks b --tls --sasl plain {address}` to `gregor test`" in output, output
 
         producer = Producer(cluster.client_config())
         producer.produce(cluster.topic("orders"), "first")

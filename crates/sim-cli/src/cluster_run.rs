@@ -144,7 +144,7 @@ impl ClusterRunArgs {
             // Kafka's own defaults apply, and not what gregor takes them to be.
             spec.defaults = Defaults::Gregor;
         }
-        let plan = ClusterPlan { spec, ports, security, has_proxy: true, kafka };
+        let plan = ClusterPlan { spec, ports, security, has_proxy: true, external: None, kafka };
         let cluster = TemporaryCluster::create(&plan, false).await?;
         let nodes = phases::Nodes::watch(&cluster.supervisor)?;
         let (program, mut events) = (self.client_program.as_deref(), String::new());

@@ -12,7 +12,8 @@ pub(crate) use processes::{kill_all_in, kill_in};
 pub use properties::{check_property, is_managed_key};
 
 use crate::{
-    KafkaInstallation, LocalSecurity, PortChoice, SecurityFlags, SupervisorError, credentials, detached, files,
+    ExternalListener, KafkaInstallation, LocalSecurity, PortChoice, SecurityFlags, SupervisorError, credentials,
+    detached, files,
     ports::{self, Reservation},
     wait_until,
 };
@@ -60,6 +61,8 @@ pub struct ClusterPlan {
     pub security: SecurityFlags,
     /// Whether all connections pass through the proxy, which request faults and network faults need.
     pub has_proxy: bool,
+    /// A second address of the brokers. It needs the proxy and free `ports`.
+    pub external: Option<ExternalListener>,
     /// If present, the nodes are Apache Kafka's.
     pub kafka: Option<KafkaInstallation>,
 }
@@ -80,6 +83,9 @@ pub struct LocalCluster {
     /// The port that the control API prefers.
     #[serde(default)]
     pub(crate) control_port: u16,
+    /// A second address of the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) external: Option<ExternalListener>,
     /// Whether the cluster lasts for one test run.
     #[serde(default)]
     pub is_temporary: bool,
@@ -149,6 +155,7 @@ impl LocalCluster {
             cluster_id: node::random_cluster_id(),
             nodes: plan.spec.nodes().into_iter().map(|id| LocalNode::of(&plan.spec, id)).collect(),
             security: plan.security,
+            external: plan.external.clone(),
             is_temporary,
             folder: folder.canonicalize().map_err(files::at(folder))?,
             kafka: plan.kafka.clone(),
@@ -187,10 +194,16 @@ impl LocalCluster {
     }
 
     fn with_ports(&mut self, node: LocalNode, has_proxy: bool) -> Result<LocalNode, SupervisorError> {
-        match self.base_port {
-            Some(base) => node.at_base_port(base, has_proxy),
-            None => Ok(node.in_block(self.reserve_block()?, has_proxy)),
+        let mut node = match self.base_port {
+            Some(base) => node.at_base_port(base, has_proxy)?,
+            None => node.in_block(self.reserve_block()?, has_proxy),
+        };
+        if let Some(external) = self.external.as_ref().filter(|_| node.is_broker()) {
+            let port = external.port_of(&node)?;
+            ports::check_external(external.socket(port))?;
+            node.external_port = Some(port);
         }
+        Ok(node)
     }
 
     fn reserve_block(&mut self) -> Result<u16, SupervisorError> {
@@ -419,9 +432,15 @@ impl LocalCluster {
         self.brokers().filter_map(LocalNode::address).collect()
     }
 
+    /// Returns the bootstrap servers on the external listener, with commas.
+    pub(crate) fn external_bootstrap(&self) -> Option<String> {
+        let (external, ports) = (self.external.as_ref()?, self.nodes.iter().filter_map(|node| node.external_port));
+        Some(ports.map(|port| external.address(port)).collect::<Vec<_>>().join(","))
+    }
+
     /// Returns the cluster's certificates and users.
     pub fn security(&self) -> LocalSecurity {
-        LocalSecurity::new(self.security, &self.folder)
+        LocalSecurity::new(self.security, &self.folder).with_host(self.external.as_ref().map(|it| it.host.clone()))
     }
 
     /// Returns the options of a client of all brokers that may do everything, and that no fault of the proxy affects.

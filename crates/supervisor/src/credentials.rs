@@ -106,12 +106,18 @@ pub struct LocalSecurity {
     /// The flags that the cluster was created with.
     pub flags: SecurityFlags,
     folder: PathBuf,
+    other_host: Option<String>,
 }
 
 impl LocalSecurity {
     /// Refers to the directory `security` in `parent`, which must be absolute because clients run elsewhere.
     pub fn new(flags: SecurityFlags, parent: &Path) -> Self {
-        Self { flags, folder: parent.join(DIRECTORY) }
+        Self { flags, folder: parent.join(DIRECTORY), other_host: None }
+    }
+
+    /// Makes a new certificate valid for one more host than the loopback interface.
+    pub(crate) fn with_host(self, other_host: Option<String>) -> Self {
+        Self { other_host, ..self }
     }
 
     /// Creates the certificates and the passwords unless they exist, and writes the files that refer to them.
@@ -125,7 +131,8 @@ impl LocalSecurity {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
         if self.flags.tls && ![CA_FILE, KEY_STORE_FILE].iter().all(|name| self.folder.join(name).is_file()) {
             let authority = TestAuthority::new("gregor development CA");
-            let issued = authority.issue("localhost", &["localhost", "127.0.0.1", "::1"]).expect("the hosts are valid");
+            let hosts = ["localhost", "127.0.0.1", "::1"].into_iter().chain(self.other_host.as_deref());
+            let issued = authority.issue("localhost", &Vec::from_iter(hosts)).expect("the hosts are valid");
             self.write(KEY_STORE_FILE, &issued.key_store())?;
             self.write(CA_FILE, &authority.certificate())?;
         }

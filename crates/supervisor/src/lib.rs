@@ -15,6 +15,7 @@ mod control;
 mod credentials;
 pub mod detached;
 mod error;
+mod external;
 mod files;
 mod identity;
 mod kafka;
@@ -34,6 +35,7 @@ pub use cluster::{
 pub use control::ControlClient;
 pub use credentials::{FILE_VARIABLE, LocalSecurity, Mechanism, SecurityFlags};
 pub use error::{FailureKind, SupervisorError};
+pub use external::ExternalListener;
 pub use identity::shares_pid_namespace;
 pub use kafka::KafkaInstallation;
 pub use monitor::{ClusterMonitor, ObservedCluster};

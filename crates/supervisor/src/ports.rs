@@ -8,7 +8,7 @@
 use crate::SupervisorError;
 use std::{
     io,
-    net::{Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket},
     ops::Range,
 };
 
@@ -56,6 +56,20 @@ pub(crate) fn check(port: u16) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(error),
         _ => Ok(()),
     }
+}
+
+/// Fails if the external listener could not listen on the address.
+pub(crate) fn check_external(address: SocketAddr) -> Result<(), SupervisorError> {
+    let checked =
+        if address.ip() == Ipv4Addr::LOCALHOST { check(address.port()) } else { TcpListener::bind(address).map(drop) };
+    checked.map_err(|error| {
+        SupervisorError::conflict(match error.kind() {
+            io::ErrorKind::AddrNotAvailable => {
+                format!("{} is not an address of this host: write --listen-address with one that is", address.ip())
+            }
+            _ => format!("cannot listen on {address}: {error}: write another --advertised-port"),
+        })
+    })
 }
 
 #[cfg(test)]

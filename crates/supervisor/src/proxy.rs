@@ -16,7 +16,8 @@ pub use faults::{FaultStatus, RequestFault, RequestFaults};
 pub use links::{CLIENTS, Link, LinkFault, NetworkFaults, links};
 pub use log::{RecordedRequest, RequestFilter, RequestLog};
 
-use crate::{LocalNode, SupervisorError};
+use crate::{ExternalListener, LocalNode, SupervisorError};
+use collections::SortedMap;
 use proxy::subjects::TopicNames;
 use runtime::{
     net::{Listener, Stream},
@@ -25,7 +26,11 @@ use runtime::{
     time,
 };
 use security::ListenerSecurity;
-use std::{sync::Arc, time::Duration};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 /// How often the port of a node that is down is tried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -42,6 +47,9 @@ pub struct Proxy {
     pub log: RequestLog,
     topic_names: Lock<TopicNames>,
     encryption: ListenerSecurity,
+    external: Option<ExternalListener>,
+    /// The port of each broker on the external listener.
+    external_ports: Lock<SortedMap<i32, u16>>,
     stop: Shutdown,
     acceptors: Lock<Vec<JoinHandle<()>>>,
 }
@@ -50,7 +58,9 @@ pub struct Proxy {
 struct Route {
     proxy: Arc<Proxy>,
     node: i32,
-    port: u16,
+    address: SocketAddr,
+    /// On the external listener, the host that responses must name.
+    external_host: Option<String>,
     /// The address on which the node listens.
     target: String,
     is_for_clients: bool,
@@ -60,31 +70,41 @@ struct Route {
 
 impl Proxy {
     /// Creates a proxy without ports and faults. At `stop` it closes all ports and connections.
-    pub(crate) fn new(encryption: ListenerSecurity, stop: Shutdown) -> Arc<Self> {
+    pub(crate) fn new(encryption: ListenerSecurity, external: Option<ExternalListener>, stop: Shutdown) -> Arc<Self> {
         Arc::new(Self {
             network: NetworkFaults::default(),
             faults: RequestFaults::default(),
             log: RequestLog::default(),
             topic_names: Lock::new(LockRank::ProxyTopicNames, TopicNames::default()),
             encryption,
+            external,
+            external_ports: Lock::new(LockRank::Supervisor, SortedMap::new()),
             stop,
             acceptors: Lock::new(LockRank::Supervisor, Vec::new()),
         })
     }
 
-    /// Listens on every port that a node advertises.
+    /// Listens on every port that a node advertises, and on its external port.
     pub(crate) async fn listen(self: &Arc<Self>, node: &LocalNode) -> Result<(), SupervisorError> {
-        let (checks, requests): (Vec<_>, Vec<_>) = node.advertised_ports().map(|_| mpsc::unbounded_channel()).unzip();
-        for (port, requests) in node.advertised_ports().zip(requests) {
+        // The external port closes first, because a kill waits only for the others.
+        let mut routes = Vec::new();
+        if let Some((external, port)) = self.external.as_ref().zip(node.external_port) {
+            self.external_ports.lock().insert(node.id, port);
+            routes.push((external.socket(port), node.kafka_port, Some(external.host.clone())));
+        }
+        routes.extend(node.advertised_ports().map(|port| (SocketAddr::from((Ipv4Addr::LOCALHOST, port)), port, None)));
+        let (checks, requests): (Vec<_>, Vec<_>) = routes.iter().map(|_| mpsc::unbounded_channel()).unzip();
+        for ((address, port, external_host), requests) in routes.into_iter().zip(requests) {
             let route = Arc::new(Route {
                 proxy: self.clone(),
                 node: node.id,
-                port,
+                address,
+                external_host,
                 target: format!("127.0.0.1:{}", port + node.behind),
                 is_for_clients: port == node.kafka_port,
                 checks: checks.clone(),
             });
-            let unavailable = |error| SupervisorError::conflict(format!("cannot listen on port {port}: {error}"));
+            let unavailable = |error| SupervisorError::conflict(format!("cannot listen on {address}: {error}"));
             let listener = route.bind().await.map_err(unavailable)?;
             let acceptor = self.spawn("proxy-acceptor", route.serve(listener, requests));
             self.acceptors.lock().push(acceptor);
@@ -111,7 +131,7 @@ impl Proxy {
 
 impl Route {
     async fn bind(&self) -> std::io::Result<Listener> {
-        Listener::bind(&format!("127.0.0.1:{}", self.port)).await
+        Listener::bind(&self.address.to_string()).await
     }
 
     async fn is_node_down(&self) -> bool {

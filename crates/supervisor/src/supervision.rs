@@ -73,8 +73,8 @@ impl Supervisor {
         let (stop, stopping) = shutdown();
         let mut proxy = None;
         if cluster.has_proxy() {
-            let proxy =
-                proxy.insert(Proxy::new(cluster.security().encryption(cluster.read_properties(1)?)?, stopping.clone()));
+            let encryption = cluster.security().encryption(cluster.read_properties(1)?)?;
+            let proxy = proxy.insert(Proxy::new(encryption, cluster.external.clone(), stopping.clone()));
             for node in &cluster.nodes {
                 proxy.listen(node).await?;
             }
@@ -153,7 +153,12 @@ impl Supervisor {
             (registry::URL_VARIABLE, self.registry_url.clone()),
             (DIRECTORY_VARIABLE, cluster.folder().display().to_string()),
         ];
-        own.into_iter().map(|(name, value)| (name, Some(value))).chain(cluster.security().variables()).collect()
+        let external = [("ADVERTISED_BOOTSTRAP_SERVERS", cluster.external_bootstrap())];
+        own.into_iter()
+            .map(|(name, value)| (name, Some(value)))
+            .chain(external)
+            .chain(cluster.security().variables())
+            .collect()
     }
 
     /// Returns the schema `Cluster` of `openapi.yaml`.

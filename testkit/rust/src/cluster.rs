@@ -28,6 +28,12 @@ pub struct ClusterOptions<'a> {
     pub tls: bool,
     /// `scram` or `plain`, if clients must authenticate.
     pub sasl: Option<&'a str>,
+    /// Gives the brokers a second address, for containers, such as `host.docker.internal`. It is in
+    /// [`Cluster::environment`], as `ADVERTISED_BOOTSTRAP_SERVERS`. A host name opens it to other machines, unless
+    /// `GREGOR_LISTEN_ADDRESS` names one interface.
+    pub advertised_host: Option<&'a str>,
+    /// Also serves broker 1 on this port, and the others on the next ones, at `advertised_host` or at localhost.
+    pub advertised_port: Option<u16>,
 }
 
 impl ClusterOptions<'_> {
@@ -37,6 +43,8 @@ impl ClusterOptions<'_> {
         arguments.extend(self.properties.iter().map(|(key, value)| format!("-o{key}={value}")));
         arguments.extend(self.tls.then(|| "--tls".into()));
         arguments.extend(self.sasl.map(|mechanism| format!("--sasl={mechanism}")));
+        arguments.extend(self.advertised_host.map(|host| format!("--advertised-host={host}")));
+        arguments.extend(self.advertised_port.map(|port| format!("--advertised-port={port}")));
         arguments
     }
 
@@ -50,11 +58,16 @@ impl ClusterOptions<'_> {
         let properties = cluster.client_properties.as_ref().and_then(|path| fs::read_to_string(path).ok());
         let properties = properties.unwrap_or_default();
         let lacks = |mechanism: &&str| !properties.contains(&format!("sasl.mechanism={}", mechanism.to_uppercase()));
+        let advertised = cluster.environment.get("ADVERTISED_BOOTSTRAP_SERVERS");
+        let (host, port) = advertised.and_then(|all| all.split(',').next()?.rsplit_once(':')).unwrap_or_default();
+        let (host, port) = (host.trim_matches(['[', ']']), port.parse().ok());
         let options = [
             self.nodes.filter(|nodes| *nodes as usize != count).map(|nodes| format!("-n {nodes}")),
             racks_differ.then(|| format!("--racks {}", self.racks.join(","))),
             (self.tls && !cluster.security_protocol.ends_with("SSL")).then(|| "--tls".into()),
             self.sasl.filter(lacks).map(|mechanism| format!("--sasl {mechanism}")),
+            self.advertised_host.filter(|it| *it != host).map(|host| format!("--advertised-host {host}")),
+            self.advertised_port.filter(|it| Some(*it) != port).map(|port| format!("--advertised-port {port}")),
         ];
         options.into_iter().flatten().collect()
     }

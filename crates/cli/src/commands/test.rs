@@ -12,12 +12,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use scenario::ClusterSpec;
 use std::{
     io::{self, Write},
+    net::IpAddr,
     os::unix::process::ExitStatusExt,
     process::{Command, ExitCode, ExitStatus},
     sync::Arc,
     time::Duration,
 };
-use supervisor::{ClusterPlan, PortChoice, Supervisor, TemporaryCluster};
+use supervisor::{ClusterPlan, ExternalListener, PortChoice, Supervisor, TemporaryCluster};
 
 /// Tests create their topics as they go, and small internal topics make the first group and transaction quick.
 const PROPERTIES: [(&str, &str); 3] = [
@@ -25,6 +26,9 @@ const PROPERTIES: [(&str, &str); 3] = [
     ("offsets.topic.num.partitions", "3"),
     ("transaction.state.log.num.partitions", "3"),
 ];
+
+/// The environment variable that replaces `--listen-address`, also for the clusters that test libraries start.
+const LISTEN_VARIABLE: &str = "GREGOR_LISTEN_ADDRESS";
 
 /// How long a command has to end by itself after Ctrl-C.
 const SIGNAL_GRACE: Duration = Duration::from_secs(10);
@@ -39,6 +43,9 @@ const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 /// With --tls or --sasl, the command also gets the paths of a client.properties in GREGOR_COMMAND_CONFIG, of a
 /// librdkafka configuration in KCAT_CONFIG, of the CA certificate in GREGOR_CA_FILE, and of the password of the user
 /// admin in GREGOR_PASSWORD_FILE.
+///
+/// With --advertised-host or --advertised-port, the brokers and the schema registry get a second address, for a service
+/// in a container. The command gets it in ADVERTISED_BOOTSTRAP_SERVERS and ADVERTISED_SCHEMA_REGISTRY_URL.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor test -- pytest -q\n  gregor test --tls --sasl scram -- gregor acl list\n  gregor test \
@@ -55,6 +62,15 @@ pub struct TestArgs {
     /// Connect clients to the nodes directly, without the proxy that request faults and network faults need
     #[arg(long)]
     no_faults: bool,
+    /// Also serve clients that reach this machine as HOST, such as host.docker.internal
+    #[arg(long, value_name = "HOST", conflicts_with = "no_faults")]
+    advertised_host: Option<String>,
+    /// Also serve broker 1 on PORT, broker 2 on the next port and so on, at --advertised-host or else at localhost
+    #[arg(long, value_name = "PORT", conflicts_with = "no_faults", value_parser = clap::value_parser!(u16).range(2..))]
+    advertised_port: Option<u16>,
+    /// IP address on which --advertised-host is served (default: HOST if that is an address, otherwise 0.0.0.0)
+    #[arg(long, value_name = "IP", env = LISTEN_VARIABLE)]
+    listen_address: Option<IpAddr>,
     /// Instead of running a command, print the cluster as one line of JSON, and stay until standard input ends
     #[arg(long, conflicts_with = "command")]
     serve: bool,
@@ -67,7 +83,8 @@ impl TestArgs {
     /// Starts the cluster, runs the command once it is ready, and then destroys the cluster.
     pub(super) fn run(self, program: &Program) -> Result<ExitCode, CliError> {
         let Some(source) = &self.scenario else {
-            let plan = self.shape.plan(&PROPERTIES, PortChoice::Free, !self.no_faults)?;
+            let plan =
+                self.with_external_listener(self.shape.plan(&PROPERTIES, PortChoice::Free, !self.no_faults)?)?;
             return with_cluster(&plan, async |supervisor, signals| match self.serve {
                 true => serve(supervisor, signals).await,
                 false => self.run_command(supervisor, signals).await,
@@ -89,11 +106,26 @@ impl TestArgs {
             LocalBoxFuture<'_, Result<u8, CliError>>,
         ) -> Result<(u8, Vec<String>), CliError>,
     ) -> Result<ExitCode, CliError> {
-        let plan = self.shape.plan_of(cluster, PortChoice::Free, true)?;
+        let plan = self.with_external_listener(self.shape.plan_of(cluster, PortChoice::Free, true)?)?;
         with_cluster(&plan, async |supervisor, signals| {
             let (code, missed) = play(supervisor, Box::pin(self.run_command(supervisor, signals))).await?;
             Ok(fail_for(code, missed))
         })
+    }
+
+    fn with_external_listener(&self, plan: ClusterPlan) -> Result<ClusterPlan, CliError> {
+        let Some(host) = self.advertised_host.as_deref().or(self.advertised_port.map(|_| "localhost")) else {
+            // The variable describes the machine, and is set for its other tests too.
+            if self.listen_address.is_some() && std::env::var_os(LISTEN_VARIABLE).is_none() {
+                return Err(CliError::usage("--listen-address has no effect alone: add --advertised-host HOST"));
+            }
+            return Ok(plan);
+        };
+        let external = ExternalListener::new(host, self.advertised_port, self.listen_address)?;
+        if external.is_on_all_interfaces() && self.listen_address.is_none() {
+            eprintln!("note: other hosts can reach the brokers and the schema registry: --listen-address limits that");
+        }
+        Ok(ClusterPlan { external: Some(external), ..plan })
     }
 
     async fn run_command(&self, supervisor: &Supervisor, signals: TerminationSignals) -> Result<u8, CliError> {

@@ -60,6 +60,9 @@ pub struct LocalNode {
     /// The HTTP port for metrics and health checks.
     #[serde(default)]
     pub http_port: u16,
+    /// The proxy's port on the external listener, if the cluster has one and the node is a broker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_port: Option<u16>,
     /// The offset of the listening ports from the advertised ports, on which the proxy listens; 0 without a proxy.
     #[serde(default)]
     pub behind: u16,
@@ -97,7 +100,7 @@ impl LocalNode {
     }
 
     /// Returns the first port of the block of a node that has one.
-    pub(super) fn block(&self) -> u16 {
+    pub(crate) fn block(&self) -> u16 {
         self.http_port - self.http_port % BLOCK_PORTS
     }
 

@@ -8,7 +8,14 @@ use std::{
 };
 
 fn plan(spec: ClusterSpec) -> ClusterPlan {
-    ClusterPlan { spec, ports: PortChoice::Free, security: SecurityFlags::default(), has_proxy: false, kafka: None }
+    ClusterPlan {
+        spec,
+        ports: PortChoice::Free,
+        security: SecurityFlags::default(),
+        has_proxy: false,
+        external: None,
+        kafka: None,
+    }
 }
 
 fn create(plan: &ClusterPlan) -> (tempfile::TempDir, LocalCluster) {

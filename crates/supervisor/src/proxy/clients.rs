@@ -85,7 +85,8 @@ impl Interceptor for ClientConnection<'_> {
 
     fn on_delivery(&self, request: &Self::Note, head: &RequestHead, frame: Bytes) -> Bytes {
         request.errors.get_or_init(|| response_errors(head, &frame).into_iter().map(ErrorCode::name).collect());
-        frame
+        let Some(host) = &self.route.external_host else { return frame };
+        proxy::with_addresses(head, frame, host, &|id| self.route.proxy.external_ports.lock().get(&id).copied())
     }
 
     async fn on_end(&self) {

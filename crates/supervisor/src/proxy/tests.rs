@@ -14,7 +14,7 @@ use protocol::{
         fetch_request::{FetchPartition, FetchTopic},
         fetch_response::{FetchableTopicResponse, PartitionData},
         metadata_request::MetadataRequestTopic,
-        metadata_response::MetadataResponseTopic,
+        metadata_response::{MetadataResponseBroker, MetadataResponseTopic},
         produce_request::{PartitionProduceData, TopicProduceData},
         produce_response::{PartitionProduceResponse, TopicProduceResponse},
         topic_name,
@@ -46,9 +46,17 @@ impl Fixture {
     async fn new() -> Self {
         let (ports, (stop, stopping)) = (Reservation::any().unwrap(), shutdown());
         let (kafka_port, replication_port) = (ports.first, ports.first + 1);
-        let node = LocalNode { id: NODE, kafka_port, replication_port, behind: 4, ..LocalNode::default() };
+        let node = LocalNode {
+            id: NODE,
+            kafka_port,
+            replication_port,
+            external_port: Some(ports.first + 2),
+            behind: 4,
+            ..LocalNode::default()
+        };
         let proxy = Proxy::new(
             LocalSecurity::new(SecurityFlags::default(), "".as_ref()).encryption(Vec::new()).unwrap(),
+            Some(ExternalListener::new("gateway", None, Some(Ipv4Addr::LOCALHOST.into())).unwrap()),
             stopping,
         );
         proxy.listen(&node).await.unwrap();
@@ -124,6 +132,32 @@ fn produced(index: i32, error_code: i16) -> ProduceResponse {
 fn results(response: &ProduceResponse) -> Vec<(i32, i16, i64)> {
     assert_eq!(response.responses.len(), 1);
     response.responses[0].partition_responses.iter().map(|it| (it.index, it.error_code, it.base_offset)).collect()
+}
+
+#[test]
+fn only_external_client_gets_external_address_and_faults_strike_it() {
+    block_on_real(async {
+        let fixture = Fixture::new().await;
+        let (local, port) = (fixture.node.kafka_port, fixture.node.external_port.unwrap());
+        let naming = |host: &'static str, port: u16| {
+            let broker = MetadataResponseBroker::default().with_node_id(NODE.into()).with_host(host.into());
+            MetadataResponse::default().with_brokers(vec![broker.with_port(port.into())])
+        };
+        let mut open = Vec::new();
+        for (host, port) in [("localhost", local), ("gateway", port)] {
+            let mut client = End(Stream::connect(&format!("127.0.0.1:{port}")).await.unwrap(), BytesMut::new());
+            let mut node = End(fixture.listeners[0].accept().await.unwrap().0, BytesMut::new());
+            client.request("shop", 12, &MetadataRequest::default()).await;
+            node.received::<MetadataRequest>().await;
+            node.respond::<MetadataRequest>(12, &naming("localhost", local)).await;
+            assert_eq!(client.response::<MetadataRequest>(12).await, naming(host, port));
+            open.push((client, node));
+        }
+        fixture.add(json!({"api": "Produce", "action": "close"}));
+        let (external, _) = &mut open[1];
+        external.request("shop", 9, &produce(&[0])).await;
+        assert_eq!(external.frame().await, None);
+    });
 }
 
 #[test]

@@ -90,8 +90,14 @@ def start(
     properties: Mapping[str, object] | None = None,
     tls: bool = False,
     sasl: Literal["scram", "plain"] | None = None,
+    advertised_host: str | None = None,
+    advertised_port: int | None = None,
 ) -> "Cluster":
     """Starts a cluster, by default of three nodes, which stops with `Cluster.close` or with this process.
+
+    `advertised_host`, such as "host.docker.internal", and `advertised_port`, which is that of broker 1, give the
+    brokers a second address, for containers. It is in `Cluster.environment`, as ADVERTISED_BOOTSTRAP_SERVERS. A host
+    name opens it to other machines, unless GREGOR_LISTEN_ADDRESS names one interface.
 
     Under `gregor test -- COMMAND`, which sets GREGOR_HTTP, it returns that cluster instead. It then fails if the
     cluster contradicts an argument, and warns that `properties` have no effect.
@@ -99,7 +105,8 @@ def start(
     overrides = [word for key, value in (properties or {}).items() for word in ("-o", f"{key}={_text(value)}")]
     if url := os.environ.get("GREGOR_HTTP"):
         cluster = Cluster(url)
-        if unmet := " ".join(_unmet_options(cluster, nodes, racks, tls, sasl)):
+        address = _unmet_address(cluster, advertised_host, advertised_port)
+        if unmet := " ".join([*_unmet_options(cluster, nodes, racks, tls, sasl), *address]):
             raise GregorError(f"the cluster in GREGOR_HTTP contradicts the options: pass `{unmet}` to `gregor test`")
         if overrides:
             advice = f"pass `{' '.join(overrides)}` to `gregor test`"
@@ -109,6 +116,8 @@ def start(
     arguments += ["--racks", _text(racks)] if racks else []
     arguments += ["--tls"] if tls else []
     arguments += ["--sasl", sasl] if sasl else []
+    arguments += ["--advertised-host", advertised_host] if advertised_host else []
+    arguments += ["--advertised-port", str(advertised_port)] if advertised_port else []
     process, description = serve(arguments + overrides)
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(stop, process)
@@ -132,6 +141,15 @@ def _unmet_options(
         yield "--tls"
     if sasl and not cluster.client_config().get("sasl.mechanism", "").startswith(sasl.upper()):
         yield f"--sasl {sasl}"
+
+
+def _unmet_address(cluster: "Cluster", host: str | None, port: int | None) -> Iterator[str]:
+    """Yields the options for a second address that a cluster does not have."""
+    first = cluster.environment.get("ADVERTISED_BOOTSTRAP_SERVERS", "").split(",")[0]
+    if host and not first.startswith((f"{host}:", f"[{host}]:")):
+        yield f"--advertised-host {host}"
+    if port and not first.endswith(f":{port}"):
+        yield f"--advertised-port {port}"
 
 
 class Cluster:

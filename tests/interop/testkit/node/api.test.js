@@ -100,8 +100,9 @@ test('transactions', withKafka(async (kafka, t) => {
 }))
 
 const options = { nodes: 1, racks: ['a'], properties: { 'num.partitions': 7 }, tls: true, sasl: 'scram' }
-test('options', withKafka(options, async kafka => {
+test('options', withKafka({ ...options, advertisedHost: '127.0.0.2' }, async kafka => {
   const cluster = await kafka.cluster()
+  assert.ok(cluster.environment.ADVERTISED_BOOTSTRAP_SERVERS.startsWith('127.0.0.2:'))
   assert.equal(cluster.environment.KAFKA_BOOTSTRAP_SERVERS, kafka.bootstrapServers)
   assert.match(kafka.schemaRegistryUrl, /^http:..gregor:/)
   assert.ok(cluster.clientProperties && cluster.librdkafkaProperties)

@@ -10,7 +10,8 @@ test('refused', withKafka(kafka => kafka.inject({ api: 'Produce', error: 'NO_SUC
 
 test('misconfigured', withKafka({ properties: { 'num.partitions': 'many' } }, () => {}))
 
-test('demanding', withKafka({ nodes: 2, racks: ['b'], tls: true, sasl: 'plain' }, () => {}))
+const address = { advertisedHost: 'gateway', advertisedPort: 9 }
+test('demanding', withKafka({ nodes: 2, racks: ['b'], tls: true, sasl: 'plain', ...address }, () => {}))
 
 const options = { nodes: 1, racks: ['a'], sasl: 'scram', properties: { 'num.partitions': 7 } }
 test('innocent', withKafka(options, async kafka => {

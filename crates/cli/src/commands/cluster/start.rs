@@ -84,7 +84,7 @@ impl ShapeArgs {
     /// A property is invalid.
     pub fn plan_of(&self, mut spec: ClusterSpec, ports: PortChoice, has_proxy: bool) -> Result<ClusterPlan, CliError> {
         self.properties()?.iter().for_each(|(key, value)| spec.properties.set(key, value));
-        Ok(ClusterPlan { spec, ports, security: self.security.flags(), has_proxy, kafka: None })
+        Ok(ClusterPlan { spec, ports, security: self.security.flags(), has_proxy, external: None, kafka: None })
     }
 
     fn properties(&self) -> Result<SortedMap<String, String>, CliError> {

@@ -138,10 +138,12 @@ func TestTransactions(t *testing.T) {
 func TestOptions(t *testing.T) {
 	kafka := gregortest.NewWith(t, gregortest.Options{
 		Nodes: 1, Racks: []string{"a"}, Properties: map[string]string{"num.partitions": "7"}, TLS: true, SASL: "scram",
+		AdvertisedHost: "127.0.0.2",
 	})
 	cluster := kafka.Cluster()
 	equal(t, cluster.Environment["KAFKA_BOOTSTRAP_SERVERS"], kafka.BootstrapServers)
 	equal(t, kafka.SchemaRegistryURL()[:14], "http://gregor:")
+	equal(t, cluster.Environment["ADVERTISED_BOOTSTRAP_SERVERS"][:10], "127.0.0.2:")
 	equal(t, cluster.ClientProperties != "" && cluster.LibrdkafkaProperties != "", true)
 	equal(t, kafka.Select(gregortest.LeaderOf(kafka.Topic("orders"), 6)), kafka.Select(gregortest.Nodes("rack a")))
 	added := kafka.AddBroker("b")

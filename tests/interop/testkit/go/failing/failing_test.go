@@ -23,7 +23,9 @@ func Test_misconfigured(t *testing.T) {
 }
 
 func Test_demanding(t *testing.T) {
-	gregortest.NewWith(t, gregortest.Options{Nodes: 2, Racks: []string{"b"}, TLS: true, SASL: "plain"})
+	gregortest.NewWith(t, gregortest.Options{
+		Nodes: 2, Racks: []string{"b"}, TLS: true, SASL: "plain", AdvertisedHost: "gateway", AdvertisedPort: 9,
+	})
 }
 
 func Test_innocent(t *testing.T) {

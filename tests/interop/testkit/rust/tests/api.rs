@@ -136,8 +136,17 @@ fn transactions() {
 #[test]
 fn options() {
     let properties = &[("num.partitions", "7")];
-    let options = ClusterOptions { nodes: Some(1), racks: &["a"], properties, tls: true, sasl: Some("scram") };
+    let options = ClusterOptions {
+        nodes: Some(1),
+        racks: &["a"],
+        properties,
+        tls: true,
+        sasl: Some("scram"),
+        advertised_host: Some("127.0.0.2"),
+        advertised_port: None,
+    };
     let kafka = Kafka::acquire_with(options);
+    assert!(kafka.cluster().environment["ADVERTISED_BOOTSTRAP_SERVERS"].starts_with("127.0.0.2:"));
     let cluster = kafka.cluster();
     assert_eq!(cluster.environment["KAFKA_BOOTSTRAP_SERVERS"], kafka.bootstrap_servers());
     assert!(kafka.schema_registry_url().starts_with("http://gregor:"));

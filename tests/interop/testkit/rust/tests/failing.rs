@@ -20,14 +20,23 @@ fn misconfigured() {
 
 #[test]
 fn demanding() {
-    let options = ClusterOptions { nodes: Some(2), racks: &["b"], properties: &[], tls: true, sasl: Some("plain") };
+    let options = ClusterOptions {
+        nodes: Some(2),
+        racks: &["b"],
+        properties: &[],
+        tls: true,
+        sasl: Some("plain"),
+        advertised_host: Some("gateway"),
+        advertised_port: Some(9),
+    };
     drop(Kafka::acquire_with(options));
 }
 
 #[test]
 fn innocent() {
     let properties = &[("num.partitions", "7")];
-    let options = ClusterOptions { nodes: Some(1), racks: &["a"], properties, tls: false, sasl: Some("scram") };
+    let options =
+        ClusterOptions { nodes: Some(1), racks: &["a"], properties, sasl: Some("scram"), ..Default::default() };
     let kafka = Kafka::acquire_with(options);
     println!("requests: {}", kafka.requests(RequestFilter { api: Some("Produce"), ..Default::default() }).len());
 }

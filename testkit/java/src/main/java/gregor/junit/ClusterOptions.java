@@ -47,6 +47,20 @@ public final class ClusterOptions {
         return with("--sasl", mechanism.name().toLowerCase(Locale.ROOT));
     }
 
+    /**
+     * Gives the brokers a second address, for containers, such as {@code host.docker.internal}. It is in
+     * {@link Gregor#environment}, as {@code ADVERTISED_BOOTSTRAP_SERVERS}. A host name opens it to other machines,
+     * unless {@code GREGOR_LISTEN_ADDRESS} names one interface.
+     */
+    public ClusterOptions advertisedHost(String host) {
+        return with("--advertised-host", host);
+    }
+
+    /** Also serves broker 1 on this port, and the others on the next ones, at the advertised host or at localhost. */
+    public ClusterOptions advertisedPort(int port) {
+        return with("--advertised-port", String.valueOf(port));
+    }
+
     /** Returns the arguments of {@code gregor test --serve}. */
     List<String> serveArguments() {
         return arguments.contains("-n") ? arguments : nodes(3).with(arguments.toArray(String[]::new)).arguments;
@@ -73,6 +87,11 @@ public final class ClusterOptions {
         }
         values("--sasl").filter(sasl -> !mechanism.startsWith(sasl.toUpperCase(Locale.ROOT)))
                 .forEach(sasl -> unmet.add("--sasl " + sasl));
+        String first = gregor.environment().getOrDefault("ADVERTISED_BOOTSTRAP_SERVERS", "").split(",")[0];
+        values("--advertised-host").filter(host -> !first.startsWith(host + ":") && !first.startsWith("[" + host + "]"))
+                .forEach(host -> unmet.add("--advertised-host " + host));
+        values("--advertised-port").filter(port -> !first.endsWith(":" + port))
+                .forEach(port -> unmet.add("--advertised-port " + port));
         if (!unmet.isEmpty()) {
             throw new GregorException("the cluster in GREGOR_HTTP contradicts the options: " + advice(unmet), 0);
         }

@@ -42,6 +42,18 @@ class GregorTest {
     }
 
     @Test
+    void advertisedHostIsPassedOnAndChecked() {
+        ClusterOptions options = ClusterOptions.nodes(1).advertisedHost("127.0.0.2");
+        try (Gregor gregor = Gregor.start(options)) {
+            String url = gregor.environment().get("GREGOR_HTTP");
+            Gregor.attach(url, options);
+            ClusterOptions other = ClusterOptions.nodes(1).advertisedHost("gateway").advertisedPort(9);
+            String message = assertThrows(GregorException.class, () -> Gregor.attach(url, other)).getMessage();
+            assertTrue(message.contains("pass `--advertised-host gateway --advertised-port 9` to"), message);
+        }
+    }
+
+    @Test
     void attachFailsIfClusterContradictsOptions(Gregor gregor) {
         String url = gregor.environment().get("GREGOR_HTTP");
         Gregor.attach(url, ClusterOptions.nodes(3));
