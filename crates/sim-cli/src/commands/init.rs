@@ -27,6 +27,8 @@ use std::{
 };
 
 const WORKFLOW_FILE: &str = ".github/workflows/gregor.yml";
+/// A workflow for GitHub Actions that installs the release `{version}` of gregor, and runs the scenarios.
+const WORKFLOW: &str = include_str!("init/workflow.yml");
 /// The `ConfigSource` codes of a value that is set on a topic.
 const TOPIC_SOURCES: &[i8] = &[1];
 /// The `ConfigSource` codes of a value that is set on one broker, on all brokers, or in a broker's file.
@@ -67,10 +69,11 @@ impl InitArgs {
             })?),
             false => init::example(),
         };
+        let workflow = WORKFLOW.replace("{version}", env!("CARGO_PKG_VERSION"));
         let files = [
             (path.clone(), starter.text.clone(), starter.summary.as_str()),
             (scenarios.join(SCHEMA_FILE), schema::json(), "completion for editors"),
-            (root.join(WORKFLOW_FILE), init::WORKFLOW.to_owned(), "a CI job; set the variables that it names"),
+            (root.join(WORKFLOW_FILE), workflow, "a CI job; set the variables that it names"),
         ];
         let width = files.iter().map(|(path, ..)| path.as_os_str().len()).max().unwrap_or_default();
         for (path, text, about) in files {
