@@ -19,10 +19,14 @@ BENCH_MANIFEST = --manifest-path tests/bench/Cargo.toml
 BENCH_BUILD = $(BENCH_MANIFEST) --target-dir target/bench --locked
 BENCH = $(CARGO) run $(BENCH_BUILD) --release --
 STATIC = $(shell uname -m)-unknown-linux-gnu
+# The files of a release.
+DIST = target/dist
+VERSION = $(shell packaging/version)
+IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster quick test test-clusters \
-	test-crates test-pins check check-format check-lints \
+	test-crates test-pins check check-format check-lints dist-image packages draft-release check-packages check-workflows \
 	check-production check-docs check-alerts deny scenarios sweep score selftest auto-mutants interop calibrate upgrade-test deb \
 	book testkit bench bench-partitions bench-scale soak check-bench sim-bench fmt fix bless verify clean
 
@@ -49,7 +53,22 @@ install: release simulator ## Install the optimised gregor and gregor-sim in PRE
 	install target/gregor target/gregor-sim $(DESTDIR)$(PREFIX)/bin
 
 dist: release simulator ## Build a release archive with both programs, in target/dist
-	packaging/archive
+	packaging/check target
+	packaging/archive target $(DIST)
+
+dist-image: image ## Check that the container image serves, and save it in target/dist
+	docker run --rm gregor gregor test -n 1 -- gregor topic create orders
+	docker tag gregor gregor:$(VERSION)
+	mkdir -p $(DIST)
+	docker save --output $(IMAGE_FILE) gregor:$(VERSION)
+	gzip --force $(IMAGE_FILE)
+
+packages: ## Build the wheels, the jar, the npm package and SHA256SUMS from the archives in target/dist
+	packaging/packages $(DIST)
+
+draft-release: ## Upload target/dist to a draft release on GitHub; TAG=v0.1.0; needs gh
+	@[ "$$TAG" = v$(VERSION) ] || { echo "the tag of this source must be v$(VERSION), not '$$TAG'"; exit 1; }
+	gh release create v$(VERSION) $(DIST)/* --draft --verify-tag --generate-notes
 
 # Without a dynamic linker getrandom cannot look up the C library's function, and would need /dev/urandom.
 static: ## Build a statically linked release, at target/gregor-static
@@ -112,6 +131,10 @@ check-alerts: ## Check the Prometheus alerting rules and run their tests; needs 
 	promtool check rules packaging/prometheus/alerts.yml
 	promtool test rules packaging/prometheus/alerts.test.yml
 
+check-workflows: ## Check the workflows and the scripts of a release; needs actionlint and shellcheck
+	actionlint .github/workflows/*.yml crates/sim-cli/src/commands/init/workflow.yml
+	shellcheck $(addprefix packaging/,archive check install packages strip version) testkit/build testkit/node/bin/gregor
+
 deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny
 	$(CARGO) deny check
 
@@ -142,6 +165,9 @@ $(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
 interop: $(if $(OPTIMISED),release,build) $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java', WORKERS=3
 	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)' -n $(or $(WORKERS),auto) --dist worksteal
 
+check-packages: $(INTEROP_VENV)/installed ## Install the files in target/dist as a user does, and run tests with them
+	GREGOR_DIST=$(DIST) $(INTEROP_VENV)/bin/pytest tests/interop/test_packages.py
+
 calibrate: build ## Measure scenarios on Apache Kafka with its Java clients, and store the outcomes; ONLY=random/
 	tests/calibration/run $(ARGS) $(ONLY)
 
@@ -154,7 +180,7 @@ deb: release simulator ## Build a Debian package with gregor and gregor-sim, in 
 book: ## Build the documentation as a web site, in target/book/html; needs mdbook
 	packaging/book
 
-testkit: release ## Build the test libraries in target/testkit; ONLY='python java' selects languages
+testkit: release simulator ## Build the test libraries in target/testkit; ONLY='python java' selects languages
 	testkit/build target/gregor target/testkit $(ONLY)
 
 bench: release ## Compare gregor with a warm Apache Kafka, in target/bench/results; ARGS='--cases single-16c'

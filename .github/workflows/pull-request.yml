@@ -44,6 +44,15 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install --yes prometheus
       - run: make check-alerts
 
+  workflows:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      # The runner has Go and shellcheck.
+      - run: go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.7
+      - run: PATH="$PATH:$(go env GOPATH)/bin" make check-workflows
+
   deny:
     runs-on: ubuntu-latest
     timeout-minutes: 10

@@ -1,8 +1,10 @@
 name: Release
 
+# A manual run builds and checks the files, but drafts no release.
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -13,31 +15,93 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    # Programs that are linked with the runner's newer glibc would not start on Debian 12 or Ubuntu 22.04.
+    container: rust:1-bookworm
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
-      - run: make test
       - run: make dist
       - uses: actions/upload-artifact@v4
         with:
-          name: dist-${{ matrix.runner }}
-          path: |
-            target/dist/*.tar.gz
-            target/dist/*.sha256
+          name: built-archive-${{ matrix.runner }}
+          path: target/dist
           if-no-files-found: error
 
+  image:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - run: make dist-image
+      - uses: actions/upload-artifact@v4
+        with:
+          name: built-image-${{ matrix.runner }}
+          path: target/dist
+          if-no-files-found: error
+
+  test:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: make test
+
+  packages:
+    needs: [archive, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: built-*
+          path: target/dist
+          merge-multiple: true
+      - run: make packages
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: target/dist
+          if-no-files-found: error
+
+  check:
+    needs: packages
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: target/dist
+      - run: make check-packages
+      - uses: ./
+        with:
+          source: target/dist
+      - run: gregor sim run examples/ci/scenarios
+
   draft:
-    runs-on: ubuntu-latest
+    if: github.event_name == 'push'
+    needs: [test, check]
+    runs-on: ubuntu-24.04
     timeout-minutes: 10
-    needs: archive
     permissions:
       contents: write
     steps:
+      - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with:
-          path: dist
-          merge-multiple: true
-      - run: gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag --generate-notes
+          name: release
+          path: target/dist
+      - run: make draft-release TAG="$GITHUB_REF_NAME"
         env:
-          GH_REPO: ${{ github.repository }}
           GH_TOKEN: ${{ github.token }}

@@ -26,10 +26,10 @@
 
   <build>
     <resources>
-      <!-- testkit/build puts the program there. Without it, the jar has only the library. -->
+      <!-- testkit/build puts a program for each platform there. Without one, the jar has only the library. -->
       <resource>
         <directory>program</directory>
-        <targetPath>gregor/junit/${os.name}-${os.arch}</targetPath>
+        <targetPath>gregor/junit</targetPath>
       </resource>
       <resource>
         <directory>.</directory>

@@ -42,13 +42,14 @@ class Example:
     contains_program = False
     bugs: list[Bug]
 
-    def __init__(self, gregor, work):
+    def __init__(self, gregor, work, package=None):
         for tool in self.tools:
             if not shutil.which(tool):
                 pytest.fail(f"{tool} is not on the PATH: install it, or deselect this test", pytrace=False)
-        run(TESTKIT / "build", gregor, work / "packages", self.language, timeout=1800)
+        if not package:
+            run(TESTKIT / "build", gregor, work / "packages", self.language, timeout=1800)
         #: The directory of the built package.
-        self.package = work / "packages" / self.language
+        self.package = package or work / "packages" / self.language
         self.directory = work / "example"
         self.work = work
         ignored = shutil.ignore_patterns("target", "node_modules", "__pycache__", ".*")
@@ -106,7 +107,8 @@ class PythonExample(Example):
     def install(self):
         run(sys.executable, "-m", "venv", "--without-pip", self.work / "venv")
         pip = [sys.executable, "-m", "pip", "--python", self.work / "venv/bin/python"]
-        self.run(*pip, "install", "-r", "requirements.txt", *self.package.glob("*.whl"))
+        self.run(*pip, "install", "-r", "requirements.txt")
+        self.run(*pip, "install", "--no-index", "--find-links", self.package, "gregor-testkit")
         # An edit of the same length within the same second would not invalidate the cache.
         self.environment["PYTHONDONTWRITEBYTECODE"] = "1"
 
@@ -134,7 +136,7 @@ class JavaExample(Example):
         self.environment["XDG_CACHE_HOME"] = str(self.work / "cache")
         self.environment["JAVA_TOOL_OPTIONS"] = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
         [jar] = self.package.glob("*.jar")
-        self.run(*self.maven, "install:install-file", f"-Dfile={jar}", f"-DpomFile={self.package}/pom.xml")
+        self.run(*self.maven, "install:install-file", f"-Dfile={jar}", f"-DpomFile={jar.with_suffix('.pom')}")
 
     def command(self, test=None):
         return [*self.maven, "test", *([f"-Dtest=ShopTest#{test}"] if test else [])]
@@ -470,12 +472,15 @@ def snippets(document, *languages):
 
 
 @pytest.mark.parametrize(
-    "document", [GUIDE, TESTKIT / "python/README.md", TESTKIT / "java/README.md"], ids=["guide", "python", "java"]
+    "document", [GUIDE, ROOT / "docs/from-testcontainers.md", TESTKIT / "python/README.md", TESTKIT / "java/README.md"],
+    ids=["guide", "move", "python", "java"],
 )
 def test_snippets_are_parts_of_examples(document):
     files = [file for pattern in ["*.py", "*.java", "pom.xml"] for file in TESTKIT.glob(f"*/example/**/{pattern}")]
     sources = [file.read_text() for file in files]
     found = snippets(document, "python", "java", "xml")
+    # Only the new side of a change is in an example.
+    found += [re.sub(r"^(-.*\n|[+ ])", "", diff, flags=re.MULTILINE) for diff in snippets(document, "diff")]
     assert found
     for snippet in found:
         indented = [textwrap.indent(snippet, " " * depth) for depth in (0, 4, 8)]

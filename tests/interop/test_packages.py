@@ -1,0 +1,147 @@
+"""The files of a release install and work. They are those in $GREGOR_DIST, or are built from the binary under test."""
+
+import functools
+import hashlib
+import http.server
+import json
+import os
+import platform
+import re
+import shutil
+import subprocess
+import sys
+import tarfile
+import threading
+from pathlib import Path
+
+import pytest
+import yaml
+
+from processes import run
+from test_testkit import ROOT, JavaExample, NodeExample, PythonExample
+
+pytestmark = pytest.mark.packages
+VERSION = run(ROOT / "packaging/version").strip()
+NAME = f"gregor-{VERSION}-{platform.machine()}-linux"
+ACTION = yaml.safe_load((ROOT / "action.yml").read_text())
+
+
+@pytest.fixture(scope="session")
+def release(request, tmp_path_factory):
+    """The directory with the files."""
+    if given := os.environ.get("GREGOR_DIST"):
+        return Path(given).resolve()
+    gregor, programs = request.getfixturevalue("gregor"), tmp_path_factory.mktemp("programs")
+    if not gregor.with_name("gregor-sim").exists():
+        pytest.fail(f"gregor-sim is not beside {gregor}: use the development build, or set GREGOR_DIST", pytrace=False)
+    for name in "gregor", "gregor-sim":
+        run("strip", "-o", programs / name, gregor.with_name(name))
+    run(ROOT / "packaging/archive", programs, programs / "dist", timeout=1800)
+    run(ROOT / "packaging/packages", programs / "dist", timeout=1800)
+    return programs / "dist"
+
+
+@pytest.fixture
+def install(release, work, monkeypatch):
+    """`install(kind)` returns an example with the package of the release, for which no other gregor can stand in."""
+    (work / "hiding").mkdir()
+    for name in "gregor", "gregor-sim", "cargo", "rustc":
+        (work / "hiding" / name).symlink_to(shutil.which("false"))
+    monkeypatch.setenv("PATH", str(work / "hiding"), prepend=os.pathsep)
+    return lambda kind: kind(None, work, release)
+
+
+def test_checksums_cover_every_file(release):
+    checked = run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=release, env=os.environ | {"LC_ALL": "C"})
+    assert set(checked.splitlines()) == {f"{file.name}: OK" for file in release.iterdir() if file.name != "SHA256SUMS"}
+
+
+def test_wheel_has_tag_that_auditwheel_finds(release):
+    [wheel] = release.glob(f"*_{platform.machine()}.whl")
+    report = " ".join(run(sys.executable, "-m", "auditwheel", "show", wheel, timeout=600).split())
+    found = re.search(r'is consistent with the following platform tag: "(manylinux\w+)"', report)
+    assert found and wheel.stem.endswith(found[1]), report
+
+
+def test_wheel_needs_nothing_else_on_path(install, work, check):
+    example = install(PythonExample)
+    example.environment["PATH"] = str(work / "venv/bin")
+    with check("gregor cluster start"):
+        started = json.loads(example.run("gregor", "cluster", "start", "--free-ports", "-o", "json"))
+        assert [node["state"] for node in started["nodes"]] == ["running"] * 3
+        example.run("gregor", "topic", "create", "orders", "-r", 3)
+        example.run("gregor", "cluster", "stop")
+    with check("gregor sim check"):
+        config = ROOT / "examples/ci/server.properties"
+        assert "broker-crash" in example.run("gregor", "sim", "check", "--config", config, "--no-advice")
+    with check("a test with a fault passes"):
+        assert "1 passed" in example.run(*example.command("response_is_lost"))
+    with check("gregor sim init uses the action of this release"):
+        example.run("gregor", "sim", "init")
+        workflow = yaml.safe_load((example.directory / ".github/workflows/gregor.yml").read_text())
+        steps = {step.get("name"): step.get("with") for step in workflow["jobs"]["scenarios"]["steps"]}
+        assert steps["Check out gregor's action"]["ref"] == f"v{VERSION}"
+        assert steps["Install gregor"].keys() <= ACTION["inputs"].keys()
+
+
+def test_jar_passes_test_with_fault(install, exclusive):
+    exclusive("java")
+    example = install(JavaExample)
+    example.run(*example.command("orderIsStoredOnceWhenResponseIsLost"))
+
+
+def test_npm_package_passes_test_with_fault_and_has_simulator(install):
+    example = install(NodeExample)
+    example.run(*example.command())
+    example.run("npx", "--no", "--", "gregor", "sim", "run", "leader-power-loss", "--seeds", 1)
+
+
+def run_action(runner, variables=(), **inputs):
+    """Runs the action's step as a runner does. Returns the directory that it adds to the PATH, and its errors."""
+    [step] = ACTION["runs"]["steps"]
+    assert inputs.keys() <= ACTION["inputs"].keys()
+    given = {name: str(inputs.get(re.search(r"inputs\.(\w+)", value)[1], "")) for name, value in step["env"].items()}
+    paths = {"GITHUB_ACTION_PATH": ROOT, "RUNNER_TEMP": runner / "a b", "GITHUB_PATH": runner / "path"}
+    environment = os.environ | paths | given | {"no_proxy": "*"} | dict(variables)
+    result = subprocess.run([step["shell"], "-ec", step["run"]], env=environment, capture_output=True, text=True)
+    if result.returncode != 0:
+        assert not paths["RUNNER_TEMP"].exists() and not paths["GITHUB_PATH"].exists(), result.stderr
+        return None, result.stderr
+    return Path(paths["GITHUB_PATH"].read_text().strip()), result.stderr
+
+
+def test_action_installs_release_from_server(release, tmp_path):
+    downloads = tmp_path / "team/gregor/releases/download"
+    downloads.mkdir(parents=True)
+    (downloads / f"v{VERSION}").symlink_to(release)
+    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=tmp_path)
+    with http.server.HTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        github = {"GITHUB_SERVER_URL": f"http://127.0.0.1:{server.server_port}"}
+        _, missing = run_action(tmp_path, github, repository="team/gregor", version="v99.0.0")
+        directory, errors = run_action(tmp_path, github, repository="team/gregor")
+        server.shutdown()
+    assert "name a published release" in missing
+    assert directory, errors
+    run(directory / "gregor", "sim", "run", "leader-power-loss", "--seeds", 1, cwd=tmp_path, env={})
+
+
+def test_action_installs_nothing_unless_checksum_matches(tmp_path):
+    archive, sums = tmp_path / f"{NAME}.tar.gz", tmp_path / "SHA256SUMS"
+    with tarfile.open(archive, "w:gz", dereference=True) as tar:
+        for name in "gregor", "gregor-sim":
+            tar.add(shutil.which("bash"), f"{NAME}/{name}")
+    right, wrong = hashlib.sha256(archive.read_bytes()).hexdigest(), "0" * 64
+    for listed, inputs, message in [
+        (f"{wrong}  {archive.name}", {}, f"has the checksum {right}, not {wrong}"),
+        (f"{right}  {archive.name}", {"sha256": wrong}, f"has the checksum {right}, not {wrong}"),
+        (f"{right}  another.tar.gz", {}, "does not list"),
+        ("", {}, "does not list"),
+        ("", {"version": "1/../2"}, "is not a version"),
+        ("", {"source": ""}, "set the repository"),
+    ]:
+        sums.write_text(listed)
+        directory, errors = run_action(tmp_path, **{"source": tmp_path} | inputs)
+        assert not directory and message in errors, errors
+    directory, errors = run_action(tmp_path, source=tmp_path, sha256=right)
+    assert directory, errors
