@@ -1,5 +1,6 @@
 """`gregor test --advertised-host` serves a client in another network namespace, which stands for a container."""
 
+import base64
 import json
 import socket
 import subprocess
@@ -111,6 +112,11 @@ def test_container_verifies_certificate_and_logs_in_on_one_interface(container, 
         bootstrap = cluster.environment["ADVERTISED_BOOTSTRAP_SERVERS"]
         container("connect", cluster.client_config() | {"bootstrap.servers": bootstrap})
         assert container("produce", cluster.topic("orders"), "first") == "stored"
+        assert "ADVERTISED_SCHEMA_REGISTRY_URL" not in cluster.environment
+        url = (cluster.directory / "advertised-schema-registry.url").read_text()
+        credentials, address = url.removeprefix("http://").split("@")
+        login = {"Authorization": f"Basic {base64.b64encode(credentials.encode()).decode()}"}
+        assert [container("register", f"http://{address}", "orders-value", it) for it in ({}, login)] == [401, 200]
 
 
 def test_fixed_port_alone_stays_on_loopback_interface(gregor, port):

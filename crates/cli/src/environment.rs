@@ -114,6 +114,7 @@ const OWN_VARIABLES: &[&str] = &[
     "GREGOR_LOG_FORMAT",
     "GREGOR_PASSWORD_FILE",
     supervisor::schema_registry::PORT_VARIABLE,
+    supervisor::LISTEN_VARIABLE,
 ];
 
 /// Returns whether this is a `GREGOR_*` variable that has no effect.

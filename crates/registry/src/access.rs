@@ -2,7 +2,7 @@
 //!
 //! - It has no pages, so it refuses whatever a page has made a browser send.
 //! - A site can point its own name at this host (DNS rebinding). Without a password, `Host` must therefore be a name
-//!   that no site can own.
+//!   that no site can own, or the advertised one.
 //! - The password is that of basic authentication (RFC 7617), which Confluent's clients take from the URL.
 
 use crate::error::{ApiError, Code};
@@ -20,19 +20,26 @@ const PRIVATE_DOMAINS: [&str; 3] = ["localhost", "local", "internal"];
 pub(crate) struct AccessPolicy {
     address: SocketAddr,
     password: Option<String>,
+    /// The `HOST:PORT` that the user has chosen for clients, if they cannot use `address`.
+    advertised: Option<String>,
 }
 
 impl AccessPolicy {
     pub(crate) fn new(address: SocketAddr, password: Option<&str>) -> Self {
-        Self { address, password: password.map(str::to_owned) }
+        Self { address, password: password.map(str::to_owned), advertised: None }
     }
 
-    /// Returns the address for clients on this host. It avoids `localhost`, where another program could listen on IPv6.
+    pub(crate) fn advertised_as(self, address: String) -> Self {
+        Self { advertised: Some(address), ..self }
+    }
+
+    /// Returns the address for clients. By default it avoids `localhost`, where another program could listen on IPv6.
     pub(crate) fn url(&self) -> String {
         let mut address = self.address;
         if address.ip().is_unspecified() {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
+        let address = self.advertised.clone().unwrap_or_else(|| address.to_string());
         match &self.password {
             Some(password) => format!("http://{USER}:{}@{address}", utf8_percent_encode(password, NON_ALPHANUMERIC)),
             None => format!("http://{address}"),
@@ -55,6 +62,9 @@ impl AccessPolicy {
 
     /// Another machine of the network can claim a private name, so those count only if it could connect anyway.
     fn admits_host(&self, host: &str) -> bool {
+        if self.advertised.as_ref().is_some_and(|advertised| advertised.eq_ignore_ascii_case(host)) {
+            return true;
+        }
         let Ok(authority) = host.parse::<Authority>() else { return false };
         let name = authority.host().trim_matches(['[', ']']).to_ascii_lowercase();
         let is_private = name.rsplit_once('.').is_none_or(|(_, domain)| PRIVATE_DOMAINS.contains(&domain));

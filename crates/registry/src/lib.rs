@@ -39,6 +39,16 @@ impl Registry {
     /// as the user `gregor`. Returns the URL, which includes those credentials.
     pub fn serve(&self, listener: Listener, password: Option<&str>, stop: Shutdown) -> String {
         let policy = access::AccessPolicy::new(listener.local_address(), password);
+        self.serve_with(listener, policy, stop)
+    }
+
+    /// Like [`Self::serve`], for clients that reach the listener at `address`, which is `HOST:PORT`.
+    pub fn serve_as(&self, address: String, listener: Listener, password: Option<&str>, stop: Shutdown) -> String {
+        let policy = access::AccessPolicy::new(listener.local_address(), password).advertised_as(address);
+        self.serve_with(listener, policy, stop)
+    }
+
+    fn serve_with(&self, listener: Listener, policy: access::AccessPolicy, stop: Shutdown) -> String {
         let url = policy.url();
         task::spawn("schema-registry", runtime::http::serve(listener, http::router(self.0.clone(), policy), stop));
         url

@@ -1,4 +1,4 @@
-//! Pure. The external listener: a second address of each broker, for clients in containers.
+//! Pure. The external listener: a second address of each broker and of the schema registry, for clients in containers.
 //!
 //! A name such as `host.docker.internal` resolves only in a container, while the test runs on the host. So the brokers
 //! keep advertising `localhost`, and the proxy replaces the addresses for the clients of a second port. The address of
@@ -8,6 +8,9 @@
 use crate::{LocalNode, SupervisorError, ports::BLOCK_PORTS};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// The environment variable that replaces `--listen-address`, also for the clusters that test libraries start.
+pub const LISTEN_VARIABLE: &str = "GREGOR_LISTEN_ADDRESS";
 
 /// The limits of a domain name and of its labels (RFC 1035, section 2.3.4).
 const NAME_BYTES_MAX: usize = 253;
@@ -56,6 +59,11 @@ impl ExternalListener {
             let message = format!("broker {} would need the port {port}: write a lower --advertised-port", broker.id);
             SupervisorError::invalid("advertised-port", message)
         })
+    }
+
+    /// Returns the port of the schema registry, or 0 for any. The ports above the brokers' are for added brokers.
+    pub(crate) fn registry_port(&self) -> u16 {
+        self.first_port.map_or(0, |first| first.saturating_sub(1))
     }
 
     /// Returns the address to listen on.

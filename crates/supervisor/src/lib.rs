@@ -35,7 +35,7 @@ pub use cluster::{
 pub use control::ControlClient;
 pub use credentials::{FILE_VARIABLE, LocalSecurity, Mechanism, SecurityFlags};
 pub use error::{FailureKind, SupervisorError};
-pub use external::ExternalListener;
+pub use external::{ExternalListener, LISTEN_VARIABLE};
 pub use identity::shares_pid_namespace;
 pub use kafka::KafkaInstallation;
 pub use monitor::{ClusterMonitor, ObservedCluster};

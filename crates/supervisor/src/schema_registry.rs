@@ -8,6 +8,14 @@ use runtime::{net::Listener, sync::Shutdown};
 pub const PORT_VARIABLE: &str = "GREGOR_SCHEMA_REGISTRY_PORT";
 /// The file in a cluster's directory with the registry's URL.
 pub(crate) const URL_FILE: &str = "schema-registry.url";
+/// The file with its URL on the external listener, which only a temporary cluster has.
+const EXTERNAL_URL_FILE: &str = "advertised-schema-registry.url";
+
+/// Where a cluster's registry serves.
+pub(crate) struct RegistryUrls {
+    pub(crate) local: String,
+    pub(crate) external: Option<String>,
+}
 
 /// Listens on the loopback interface: at the port in [`PORT_VARIABLE`], or else at `preferred` or any free port.
 ///
@@ -28,13 +36,20 @@ pub async fn listen(preferred: u16) -> Result<Listener, SupervisorError> {
     bind(chosen.parse().map_err(|_| unusable())?).await.map_err(|_| unusable())
 }
 
-/// Serves the cluster's registry as its super user, whom no request fault strikes. Returns the URL.
-pub(crate) async fn serve(cluster: &LocalCluster, stop: Shutdown) -> Result<String, SupervisorError> {
+/// Serves the cluster's registry as its super user, whom no request fault strikes.
+pub(crate) async fn serve(cluster: &LocalCluster, stop: Shutdown) -> Result<RegistryUrls, SupervisorError> {
     let (client, listener) = (cluster.client_options()?, listen(cluster.registry_port()).await?);
     let password = registry::password_for(&client);
-    let url = Registry::new(client).serve(listener, password.as_deref(), stop);
-    files::write_secret(cluster.folder(), URL_FILE, &url)?;
-    Ok(url)
+    let registry = Registry::new(client);
+    let local = registry.serve(listener, password.as_deref(), stop.clone());
+    files::write_secret(cluster.folder(), URL_FILE, &local)?;
+    let Some(external) = &cluster.external else { return Ok(RegistryUrls { local, external: None }) };
+    let socket = external.socket(external.registry_port());
+    ports::check_external(socket)?;
+    let listener = Listener::bind(&socket.to_string()).await?;
+    let url = registry.serve_as(external.address(listener.local_address().port()), listener, password.as_deref(), stop);
+    files::write_secret(cluster.folder(), EXTERNAL_URL_FILE, &url)?;
+    Ok(RegistryUrls { local, external: Some(url) })
 }
 
 /// Returns a line for the user if the registry at `url` has had to avoid Confluent's port, where applications would

@@ -51,7 +51,7 @@ pub struct Supervisor {
     proxy: Option<Arc<Proxy>>,
     /// The URL of the control API.
     address: String,
-    registry_url: String,
+    registry_urls: schema_registry::RegistryUrls,
     /// Held while nodes are started. The value says whether they may be.
     starting: AsyncMutex<bool>,
     /// A connection to each broker, because a login takes longer than the checks of a test.
@@ -83,12 +83,12 @@ impl Supervisor {
             Ok(listener) => listener,
             Err(_) => Listener::bind("127.0.0.1:0").await?,
         };
-        let registry_url = schema_registry::serve(&cluster, stopping.clone()).await?;
+        let registry_urls = schema_registry::serve(&cluster, stopping.clone()).await?;
         let supervisor = Arc::new(Self {
             cluster: Lock::new(LockRank::Supervisor, Arc::new(cluster)),
             proxy,
             address: format!("http://localhost:{}", listener.local_address().port()),
-            registry_url,
+            registry_urls,
             starting: AsyncMutex::new(true),
             connections: Lock::new(LockRank::Supervisor, SortedMap::new()),
             stop,
@@ -150,10 +150,13 @@ impl Supervisor {
             ("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap().join(",")),
             ("GREGOR_BOOTSTRAP", cluster.bootstrap().join(",")),
             ("GREGOR_HTTP", self.address.clone()),
-            (registry::URL_VARIABLE, self.registry_url.clone()),
+            (registry::URL_VARIABLE, self.registry_urls.local.clone()),
             (DIRECTORY_VARIABLE, cluster.folder().display().to_string()),
         ];
-        let external = [("ADVERTISED_BOOTSTRAP_SERVERS", cluster.external_bootstrap())];
+        let external = [
+            ("ADVERTISED_BOOTSTRAP_SERVERS", cluster.external_bootstrap()),
+            ("ADVERTISED_SCHEMA_REGISTRY_URL", self.registry_urls.external.clone()),
+        ];
         own.into_iter()
             .map(|(name, value)| (name, Some(value)))
             .chain(external)

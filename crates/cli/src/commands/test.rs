@@ -18,7 +18,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use supervisor::{ClusterPlan, ExternalListener, PortChoice, Supervisor, TemporaryCluster};
+use supervisor::{ClusterPlan, ExternalListener, LISTEN_VARIABLE, PortChoice, Supervisor, TemporaryCluster};
 
 /// Tests create their topics as they go, and small internal topics make the first group and transaction quick.
 const PROPERTIES: [(&str, &str); 3] = [
@@ -26,9 +26,6 @@ const PROPERTIES: [(&str, &str); 3] = [
     ("offsets.topic.num.partitions", "3"),
     ("transaction.state.log.num.partitions", "3"),
 ];
-
-/// The environment variable that replaces `--listen-address`, also for the clusters that test libraries start.
-const LISTEN_VARIABLE: &str = "GREGOR_LISTEN_ADDRESS";
 
 /// How long a command has to end by itself after Ctrl-C.
 const SIGNAL_GRACE: Duration = Duration::from_secs(10);
@@ -65,7 +62,7 @@ pub struct TestArgs {
     /// Also serve clients that reach this machine as HOST, such as host.docker.internal
     #[arg(long, value_name = "HOST", conflicts_with = "no_faults")]
     advertised_host: Option<String>,
-    /// Also serve broker 1 on PORT, broker 2 on the next port and so on, at --advertised-host or else at localhost
+    /// Also serve the brokers from PORT up, and the schema registry just below it, at HOST or else at localhost
     #[arg(long, value_name = "PORT", conflicts_with = "no_faults", value_parser = clap::value_parser!(u16).range(2..))]
     advertised_port: Option<u16>,
     /// IP address on which --advertised-host is served (default: HOST if that is an address, otherwise 0.0.0.0)
