@@ -67,7 +67,7 @@ impl Obstacle {
             .flat_map(|line| ["localhost:", "127.0.0.1:", "::1]:", "::1:"].map(|host| line.split(host).skip(1)))
             .flatten();
         let mut ports = rests.filter_map(|rest| rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok());
-        ports.find(|port| port % 10_000 == KAFKA_PORT).map(Self::FixedPort)
+        ports.find(|port: &u16| port % 10_000 == KAFKA_PORT).map(Self::FixedPort)
     }
 
     /// Returns whether no service works in spite of it. A client may probe for other APIs, or wait for a topic.
