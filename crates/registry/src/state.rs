@@ -7,6 +7,7 @@ use crate::{
 };
 use collections::{SortedMap, SortedSet};
 use schemas::{REFERENCES_MAX, Reference, Schema};
+use std::collections::VecDeque;
 
 /// Everything that a registry knows. It changes only by applying records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -132,11 +133,11 @@ impl RegistryState {
         }
     }
 
-    /// Returns the schemas to which a definition refers, directly or not.
+    /// Returns the schemas to which a definition refers, the nearest first: of two with one name, the first counts.
     pub(crate) fn resolve(&self, definition: &Definition) -> Result<Vec<Reference>, ApiError> {
-        let (mut pending, mut seen) = (Vec::from_iter(&definition.references), SortedSet::new());
+        let (mut pending, mut seen) = (VecDeque::from_iter(&definition.references), SortedSet::new());
         let mut resolved = Vec::new();
-        while let Some(reference) = pending.pop() {
+        while let Some(reference) = pending.pop_front() {
             if !seen.insert(reference) {
                 continue;
             }

@@ -160,6 +160,19 @@ fn version_stays_while_another_refers_to_it() {
 }
 
 #[test]
+fn direct_reference_wins_over_indirect_one_of_same_name() {
+    let mut registry = Fixture::default();
+    let to = |name, subject| json!({"name": name, "subject": subject, "version": 1});
+    registry.register("near", json!({"schema": r#"{"type":"fixed","name":"Id","size":4}"#}));
+    registry.register("far", json!({"schema": r#"{"type":"fixed","name":"Id","size":8}"#}));
+    let list = r#"{"type":"array","items":"Id"}"#;
+    assert_eq!(registry.register("list", json!({"schema": list, "references": [to("Id", "far")]})), 3);
+    let definition = json!({"schema": list, "references": [to("Id", "near"), to("List", "list")]});
+    let resolved = registry.state.resolve(&serde_json::from_value(definition).unwrap()).unwrap();
+    assert!(resolved.iter().find(|it| it.name == "Id").unwrap().text.contains('4'));
+}
+
+#[test]
 fn read_only_mode_admits_only_known_schemas() {
     let mut registry = Fixture::default();
     registry.register("a", avro("int"));
