@@ -539,7 +539,7 @@ def test_console_needs_token_and_shows_denied_requests_in_place(start, serve, vi
     administrator = visit(cluster.url)
     administrator.section("Topics")
     expect(administrator.row("secret")).to_be_visible()
-    cluster("acl", "add", "bob", "read", f"group:{HOSTILE}*", "--deny")
+    cluster("acl", "add", "bob", "read", f"group:{HOSTILE}", "--prefixed", "--deny")
     administrator.section("ACLs")
     expect(administrator.row("Deny")).to_contain_text(f"Group with the prefix {HOSTILE}")
     administrator.audit("acls")

@@ -154,6 +154,12 @@ async fn alter(
     changes: &[(&str, Option<f64>)],
     format: OutputFormat,
 ) -> Result<(), CliError> {
+    let (is_address, address_key) = (entity.iter().any(|(it, _)| *it == IP), QuotaKind::ConnectionCreationRate.key());
+    if changes.iter().any(|(key, _)| (*key == address_key) != is_address) {
+        return Err(CliError::usage(format!(
+            "write {address_key} with --ip, and other quotas with --user or --client"
+        )));
+    }
     let names = || entity.iter().map(|(entity_type, name)| (*entity_type, name.unwrap_or(DEFAULT)));
     let subject = Vec::from_iter(names().map(|(entity_type, name)| format!("{entity_type} {name}"))).join(" with ");
     // The controller accepts the deletion of a quota that does not exist, which would hide a mistyped name.

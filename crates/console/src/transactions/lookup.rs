@@ -21,7 +21,7 @@ pub(super) struct OutcomeLookup {
     /// The offsets whose batches have not been read.
     unread: SortedSet<i64>,
     /// By producer id, the offsets that its next marker decides.
-    awaiting_marker: SortedMap<i64, Vec<i64>>,
+    undecided: SortedMap<i64, Vec<i64>>,
     /// The end of the last batch that was read.
     position: i64,
     pub(super) outcomes: SortedMap<i64, TransactionOutcome>,
@@ -34,7 +34,7 @@ impl OutcomeLookup {
 
     /// Returns the offset to fetch, or `None` at the end.
     pub(super) fn next_offset(&self) -> Option<i64> {
-        if self.awaiting_marker.is_empty() { self.unread.first().copied() } else { Some(self.position) }
+        if self.undecided.is_empty() { self.unread.first().copied() } else { Some(self.position) }
     }
 
     /// Reads batches below the last stable offset. `aborted` has the producer id and the first offset of each aborted
@@ -57,13 +57,13 @@ impl OutcomeLookup {
         for (header, batch) in intact_batches(bytes) {
             let (producer, offsets) = (header.producer_id.0, self.take(&header));
             if header.is_control() {
-                if let Some((offsets, outcome)) = self.awaiting_marker.remove(&producer).zip(marker_outcome(batch)) {
+                if let Some((offsets, outcome)) = self.undecided.remove(&producer).zip(marker_outcome(batch)) {
                     self.decide(offsets, outcome);
                 }
             } else if open.get(&producer).is_some_and(|first| *first <= header.base_offset.0) {
                 self.decide(offsets, TransactionOutcome::Open);
             } else if !offsets.is_empty() {
-                self.awaiting_marker.entry(producer).or_default().extend(offsets);
+                self.undecided.entry(producer).or_default().extend(offsets);
             }
         }
     }
@@ -71,7 +71,7 @@ impl OutcomeLookup {
     /// Moves on, because nothing can be read at the next offset. At the end of the log, a transaction without a marker
     /// is open. Elsewhere its outcome stays unknown.
     pub(super) fn skip(&mut self, is_end_of_log: bool) {
-        let waiting = std::mem::take(&mut self.awaiting_marker);
+        let waiting = std::mem::take(&mut self.undecided);
         if waiting.is_empty() {
             self.unread.pop_first();
         } else if is_end_of_log {

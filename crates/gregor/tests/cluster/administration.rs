@@ -125,6 +125,7 @@ fn user_logs_in_with_latest_password_and_has_quotas() {
 
     ok(&nodes, "gregor quota set producer_byte_rate=1MiB request_percentage=0.5 --user bob --client-defaults");
     ok(&nodes, "gregor quota set connection_creation_rate=5 --ip 10.0.0.7");
+    assert_fails_with(&nodes, "gregor quota set producer_byte_rate=1MB --ip-defaults", "with --user or --client");
     let list = "gregor quota list | tr -s ' '";
     wait_for(&nodes, list, "request_percentage 0.5");
     assert_fails_with(
