@@ -337,6 +337,25 @@ def test_zookeeper_broker_keeps_group_when_container_is_replaced(image, start, n
         assert (warning in log) == (name == "confluent-server"), log
 
 
+def test_zookeeper_broker_enforces_acls_and_keeps_others_from_its_controller(image, start):
+    service = zookeeper_broker(
+        "confluent",
+        KAFKA_AUTHORIZER_CLASS_NAME="kafka.security.authorizer.AclAuthorizer",
+        KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND="true",
+    )
+    first = start(service)
+    wait_until_healthy(first, image)
+    address = re.search(r"127.0.0.1:\d+", first.shell("netstat -ltn"))[0]
+    outsider = first.execute("kafka-metadata-quorum", "--bootstrap-controller", address, "describe", "--status")
+    assert outsider.returncode == 1 and "SASL" in outsider.stderr
+    first.shell("gregor topic create open; gregor topic create closed; gregor acl add bob read topic:closed")
+    first.shell("kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:bob --cluster")
+    first.stop()
+    second = start(service)
+    wait_until_healthy(second, image)
+    assert second.shell("kafka-topics --bootstrap-server localhost:9092 --list") == "open\n"
+
+
 def test_zookeeper_brokers_never_pass_for_one_cluster(start):
     ids = set()
     for broker in 0, 1:
@@ -362,7 +381,10 @@ def test_zookeeper_broker_keeps_data_with_settings_of_its_refusal(image, start):
     assert second.shell("kafka-broker-api-versions --bootstrap-server kafka:9092").startswith("localhost:9092 ")
 
 
-@pytest.mark.parametrize("variable, value", [("KAFKA_CREATE_TOPICS", "a:1:1:tidy"), ("HOSTNAME_COMMAND", "docker info")])
+@pytest.mark.parametrize(
+    "variable, value",
+    [("KAFKA_CREATE_TOPICS", "a:1:1:tidy"), ("HOSTNAME_COMMAND", "docker info"), ("CUSTOM_INIT_SCRIPT", "false")],
+)
 def test_zookeeper_broker_exits_when_variable_cannot_be_carried_out(start, variable, value):
     container = start(zookeeper_broker("wurstmeister", **{variable: value}))
     assert container.process.wait(60) == 1

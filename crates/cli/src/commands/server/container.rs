@@ -3,11 +3,12 @@
 //! Kafka's image keeps its data in `/tmp` unless `log.dirs` is set, although it declares a volume. Here the data goes to
 //! the volume, and a directory that would be lost with the container causes a warning.
 
-use super::zookeeper::{self, ZooKeeperBroker};
+use super::zookeeper::{self, ControllerAccess, ZooKeeperBroker};
 use crate::{environment, logging::announce, node_process, output::CliError};
 use metadata::config::{Properties, PropertyOrigin};
 use node::{Node, NodeConfig, NodeError};
 use runtime::disk::Disk;
+use security::sasl::scram::random_text;
 use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
@@ -53,8 +54,9 @@ pub fn load(overrides: &[String]) -> Result<(Properties, Option<ZooKeeperBroker>
     let (host_name, mut converted) = (node_process::host_name(), None);
     if has_zookeeper {
         zookeeper::derive_listeners(&mut properties, is_bitnami)?;
-        let port = free_port(&properties)?;
-        converted = Some(zookeeper::add_controller(&mut properties, &host_name, port)?);
+        let (user, password) = (format!("broker-{}", random_text()), random_text());
+        let access = ControllerAccess { port: free_port(&properties)?, user, password };
+        converted = Some(zookeeper::add_controller(&mut properties, &host_name, &access)?);
     }
     if is_configured && properties.list("process.roles").contains(&"broker") {
         complete_listeners(&mut properties, &host_name)?;

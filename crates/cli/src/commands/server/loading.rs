@@ -1,5 +1,6 @@
 //! Loads a node's static configuration: its properties file, then the `KAFKA_*` variables, then the command line.
 
+use super::zookeeper;
 use crate::{config_providers::ConfigProviders, environment, output::CliError, properties};
 use metadata::config::{ConfigError, Properties, Property, PropertyOrigin};
 use std::path::Path;
@@ -38,6 +39,11 @@ pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<Properties, Cli
             .split_once('=')
             .ok_or_else(|| CliError::usage(format!("invalid override '{pair}': expected KEY=VALUE")))?;
         settings.push(Setting { key: key.trim().into(), value: value.into(), source: SettingSource::CommandLine });
+    }
+    if settings.iter().any(|it| it.key == zookeeper::CONNECT) {
+        for setting in settings.iter_mut().filter(|it| it.key == "authorizer.class.name") {
+            setting.value = zookeeper::successor_of_authorizer(&setting.value).unwrap_or(&setting.value).to_owned();
+        }
     }
     let providers = ConfigProviders::new(settings.iter().map(|it| (it.key.as_str(), it.value.as_str())));
     let mut properties = Properties::new();

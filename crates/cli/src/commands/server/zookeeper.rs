@@ -9,7 +9,8 @@ use crate::{environment, output::CliError};
 use controller::address::host_and_port;
 use metadata::config::{Properties, PropertyOrigin};
 
-const CONNECT: &str = "zookeeper.connect";
+/// The key that names the ZooKeeper servers.
+pub const CONNECT: &str = "zookeeper.connect";
 const ADVERTISED: &str = "advertised.listeners";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 /// The listener of the node's controller. A broker's listener may well be called `CONTROLLER` (KIP-291).
@@ -37,6 +38,23 @@ pub struct ZooKeeperBroker {
     pub notice: String,
     /// The topics of `KAFKA_CREATE_TOPICS`, if there are any.
     pub topics: Option<InitialTopics>,
+}
+
+/// The credentials with which the broker logs in to its controller, at a port of the loopback interface. Sidecars share
+/// that interface, and with the host's network so does every process of the host.
+pub struct ControllerAccess {
+    /// The port of the controller's listener.
+    pub port: u16,
+    /// A super user, whose name no client of the broker may have.
+    pub user: String,
+    /// A secret that only this process knows.
+    pub password: String,
+}
+
+/// Returns the successor of an authorizer that kept its ACLs in ZooKeeper. It has the same rules (KIP-801).
+pub fn successor_of_authorizer(class: &str) -> Option<&'static str> {
+    matches!(class.trim(), "kafka.security.authorizer.AclAuthorizer" | "kafka.security.auth.SimpleAclAuthorizer")
+        .then_some("org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 }
 
 /// Returns a key's value. An empty one, as Compose passes for an undefined variable, counts as none.
@@ -118,7 +136,7 @@ pub fn local_address(properties: &Properties) -> Option<String> {
     };
     let inter_broker = given(properties, "inter.broker.listener.name").unwrap_or("PLAINTEXT");
     let listeners = properties.list("listeners").into_iter().filter_map(|listener| listener.split_once("://"));
-    let open = listeners.filter(|(name, _)| *name != CONTROLLER && is_plaintext(name));
+    let open = listeners.filter(|(name, _)| is_plaintext(name));
     let (_, address) = open.min_by_key(|(name, _)| !name.eq_ignore_ascii_case(inter_broker))?;
     Some(match address.rsplit_once(':')? {
         ("" | "0.0.0.0", port) => format!("127.0.0.1:{port}"),
@@ -127,11 +145,16 @@ pub fn local_address(properties: &Properties) -> Option<String> {
     })
 }
 
-/// Adds a controller on a `port` of the loopback interface, where no other container can reach it.
+/// Adds a controller that admits only this broker.
 ///
 /// # Errors
-/// The settings point to several brokers, or need a controller that authenticates. The message has the lines to write.
-pub fn add_controller(properties: &mut Properties, host_name: &str, port: u16) -> Result<ZooKeeperBroker, CliError> {
+/// The settings point to several brokers. The message has the lines to write.
+pub fn add_controller(
+    properties: &mut Properties,
+    host_name: &str,
+    access: &ControllerAccess,
+) -> Result<ZooKeeperBroker, CliError> {
+    let ControllerAccess { port, user, password } = access;
     let id = properties.node_id().map_or(GENERATED_ID, |id| id.0);
     let topics = InitialTopics::parse(properties, local_address(properties))?;
     let (connect, lines) = (name(properties, CONNECT), kraft_settings(properties, id, host_name));
@@ -139,14 +162,7 @@ pub fn add_controller(properties: &mut Properties, host_name: &str, port: u16) -
         return Err(CliError::new(format!(
             "{sign}, as in a cluster of several brokers, which gregor cannot form through ZooKeeper: if this is the \
              only broker, write 1; otherwise give each broker an empty volume, and replace {connect} with settings \
-             like {lines}"
-        )));
-    }
-    // The broker would be anonymous to its controller. To make that user a super user would open the cluster.
-    if given(properties, "authorizer.class.name").is_some() {
-        return Err(CliError::new(format!(
-            "an authorizer needs a controller listener on which the broker is one of super.users: replace {connect} \
-             with settings like {lines}, and give that listener TLS or SASL"
+             like {lines}. Unless QUORUM has TLS or SASL, whoever reaches it controls the cluster"
         )));
     }
     let notice = format!(
@@ -154,12 +170,19 @@ pub fn add_controller(properties: &mut Properties, host_name: &str, port: u16) -
          brokers with this ZooKeeper are separate clusters; to form one, set process.roles and controller.quorum.voters"
     );
     let extended = |key: &str, entry: String| format!("{},{entry}", properties.list(key).join(","));
+    let login =
+        format!(r#"PlainLoginModule required username="{user}" password="{password}" user_{user}="{password}";"#);
+    let super_users = given(properties, "super.users").map_or(String::new(), |users| format!("{users};"));
     let settings = [
         ("process.roles", "broker,controller".to_owned()),
         ("node.id", id.to_string()),
         ("controller.listener.names", CONTROLLER.to_owned()),
         ("listeners", extended("listeners", format!("{CONTROLLER}://127.0.0.1:{port}"))),
-        (PROTOCOL_MAP, extended(PROTOCOL_MAP, format!("{CONTROLLER}:PLAINTEXT"))),
+        (PROTOCOL_MAP, extended(PROTOCOL_MAP, format!("{CONTROLLER}:SASL_PLAINTEXT"))),
+        ("sasl.mechanism.controller.protocol", "PLAIN".to_owned()),
+        ("listener.name.local_controller.sasl.enabled.mechanisms", "PLAIN".to_owned()),
+        ("listener.name.local_controller.plain.sasl.jaas.config", login),
+        ("super.users", format!("{super_users}User:{user}")),
     ];
     let generated = (properties.int("broker.id") < 0).then(|| ("broker.id", id.to_string()));
     settings.into_iter().chain(generated).try_for_each(|(key, value)| replace(properties, key, &value))?;

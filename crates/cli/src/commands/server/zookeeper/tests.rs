@@ -14,7 +14,8 @@ fn properties(variables: &str) -> Properties {
 fn convert(variables: &str) -> Result<node::NodeConfig, String> {
     let mut properties = properties(variables);
     derive_listeners(&mut properties, variables.contains("CFG_")).map_err(|error| error.message)?;
-    add_controller(&mut properties, "kafka", 7).map_err(|error| error.message)?;
+    let access = ControllerAccess { port: 7, user: "own".into(), password: "secret".into() };
+    add_controller(&mut properties, "kafka", &access).map_err(|error| error.message)?;
     Ok(node::NodeConfig::parse(properties, "kafka").unwrap())
 }
 
@@ -36,6 +37,13 @@ fn listeners_follow_rules_of_each_image() {
 }
 
 #[test]
+fn controller_requires_login_of_added_super_user() {
+    let config = convert("SUPER_USERS=User:admin").unwrap();
+    assert_eq!(config.properties().text("super.users"), Some("User:admin;User:own"));
+    assert!(config.properties().list(PROTOCOL_MAP).contains(&"LOCAL_CONTROLLER:SASL_PLAINTEXT"));
+}
+
+#[test]
 fn broker_without_id_gets_first_one_of_zookeeper() {
     assert_eq!(["", "BROKER_ID=-1", "BROKER_ID=0"].map(|it| convert(it).unwrap().id.0), [1001, 1001, 0]);
 }
@@ -52,7 +60,6 @@ fn refusal_names_setting_and_has_valid_replacement() {
         ("BROKER_ID=2", "KAFKA_BROKER_ID is 2"),
         ("BROKER_ID=-1 CFG_MIN_INSYNC_REPLICAS=2", "KAFKA_CFG_MIN_INSYNC_REPLICAS is 2"),
         ("CREATE_TOPICS=a:3:1,b:1:2", "the replication factor of b in KAFKA_CREATE_TOPICS is 2"),
-        ("AUTHORIZER_CLASS_NAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "an authorizer"),
     ] {
         let message = convert(variables).unwrap_err();
         assert!(message.starts_with(start), "{message}");
