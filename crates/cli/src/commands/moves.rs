@@ -33,7 +33,7 @@ pub struct MoveArgs {
     /// Number of replicas that each broker copies at a time
     #[arg(long, value_name = "COUNT", default_value = "10")]
     concurrency: NonZeroUsize,
-    /// Also copy a partition that has fewer replicas than min.insync.replicas; writes with acks=all fail meanwhile
+    /// Let writes with acks=all fail while a partition with fewer replicas than min.insync.replicas is copied
     #[arg(long)]
     interrupt_writes: bool,
 }
@@ -65,7 +65,11 @@ impl MoveArgs {
         let moves = survey.plan(goal)?;
         let bytes: u64 = moves.iter().map(|change| survey.bytes_to_copy(change)).sum();
         let is_brief = bytes <= BRIEF_COPY_BYTES && self.throttle.is_none() && survey.running.is_empty();
-        Box::pin(min_isr::check(&session.admin, &moves, self.interrupt_writes || is_brief, is_dry_run)).await?;
+        let (admin, may_interrupt) = (&session.admin, self.interrupt_writes || is_brief);
+        let mut temporary = Box::pin(min_isr::check(admin, survey, &moves, may_interrupt, is_dry_run)).await?;
+        if let PlacementGoal::Factor(topic, factor) = goal {
+            Box::pin(min_isr::warn_if_lowered(admin, topic, *factor)).await?;
+        }
         let mut after = survey.assignment.clone();
         after.extend(moves.iter().map(|change| (change.tp.clone(), change.to.clone())));
         let preview = PlacementReport { survey, moves: &moves, after: &after };
@@ -91,10 +95,19 @@ impl MoveArgs {
             announce(tracing::Level::INFO, &message);
         }
         let mut mover = ReplicaMover::new(&placement, goal, self.concurrency.get(), throttle);
-        let last = match until_signal(Box::pin(mover.run(survey, moves))).await {
+        let work = Box::pin(async {
+            temporary.set(admin).await?;
+            mover.run(survey, moves).await
+        });
+        let outcome = until_signal(work).await;
+        let delete = async || temporary.delete(admin).await;
+        let deleted = until_signal(Box::pin(placement.retry(session.timeout, delete))).await;
+        temporary.warn();
+        let last = match outcome {
             Ok(last) => last,
             Err(error) => return Err(Box::pin(abandon(&mut mover, error)).await),
         };
+        deleted?;
         if format == OutputFormat::Json {
             return PlacementReport { survey, moves: &mover.started, after: &last.assignment }.print_json(false);
         }

@@ -48,6 +48,24 @@ fn replication_factor_follows_racks_and_respects_min_isr() {
 }
 
 #[test]
+fn topic_with_one_replica_accepts_writes_while_it_grows() {
+    let nodes = cluster_with_orders("grow");
+    ok(&nodes, "gregor topic create single -p 1 -r 1");
+    shows(&nodes, "topic list", "single 1 1 0 0");
+    ok(&nodes, "gregor produce single < records");
+    for (intervention, row) in [("cancel", "single 1 1 0 0"), ("throttle none", "single 1 3 0 0")] {
+        let mut command = shell(&nodes, "exec gregor topic alter single -r 3 --throttle 1 2>&1");
+        let mut growing = Process(command.stdout(Stdio::null()).spawn().unwrap());
+        shows(&nodes, "topic list", "single 1 3 1 0");
+        ok(&nodes, "echo more | gregor produce single");
+        ok(&nodes, &format!("gregor reassignment {intervention}"));
+        assert_eq!(growing.0.wait().unwrap().success(), intervention != "cancel");
+        shows(&nodes, "topic list", row);
+        shows(&nodes, "config describe --topic single", "min.insync.replicas 2");
+    }
+}
+
+#[test]
 fn reassignment_is_listed_cancelled_and_throttled_while_its_command_waits() {
     let nodes = cluster_with_orders("reassign");
     let reassign = "exec gregor topic reassign orders -p 0 --to";

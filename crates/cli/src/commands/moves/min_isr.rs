@@ -1,46 +1,149 @@
-//! Checks a plan against the `min.insync.replicas` of its topics.
+//! Checks a plan against the `min.insync.replicas` of its topics, and keeps them writable during a copy.
+//!
+//! A leader caps the setting at the number of replicas, which includes new ones that are not in sync yet. A topic that
+//! inherits a value above its replication factor therefore gets that factor as its own value until the copy has ended.
+//! That is what `acks=all` has guaranteed so far. A value that the user has set on the topic never changes.
 
 use crate::{
     logging::announce,
     output::{CliError, counted},
 };
-use administration::placement::PartitionMove;
-use client::{Admin, ErrorCode, admin::ConfigResource};
+use administration::placement::{PartitionMove, PlacementSurvey};
+use client::{
+    Admin, ClientError, ErrorCode,
+    admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource},
+};
 use collections::SortedMap;
+use metadata::config::ConfigSource;
 
 const KEY: &str = "min.insync.replicas";
 /// The number of topics in one DescribeConfigs request.
 const TOPICS_PER_REQUEST: usize = 500;
 
+/// The values that some topics have during a copy, by topic name.
+#[derive(Default)]
+pub struct TemporaryMinIsr(SortedMap<String, usize>);
+
+impl TemporaryMinIsr {
+    /// Sets the values. Says first how to delete them, in case the command is killed.
+    pub async fn set(&self, admin: &Admin) -> Result<(), ClientError> {
+        for (topic, count) in &self.0 {
+            let message = format!(
+                "setting {KEY}={count} on topic {topic} during the copy, so that writes continue; if this command is \
+                 killed, undo that with {}",
+                delete_command(topic)
+            );
+            announce(tracing::Level::INFO, &message);
+            alter(admin, topic, AlterConfigOp::Set(count.to_string())).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the values, except where a reassignment continues. It is safe to repeat.
+    pub async fn delete(&mut self, admin: &Admin) -> Result<(), ClientError> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let running = admin.list_partition_reassignments().await?;
+        let topics: Vec<String> = self.0.keys().cloned().collect();
+        for topic in topics {
+            if !running.keys().any(|tp| *tp.topic == *topic) {
+                alter(admin, &topic, AlterConfigOp::Delete).await?;
+                self.0.remove(&topic);
+            }
+        }
+        Ok(())
+    }
+
+    /// Warns of each value that has not been deleted.
+    pub fn warn(&self) {
+        for (topic, count) in &self.0 {
+            let command = delete_command(topic);
+            let message = format!("topic {topic} may still have {KEY}={count}: after the copy, run {command}");
+            announce(tracing::Level::WARN, &message);
+        }
+    }
+}
+
+fn delete_command(topic: &str) -> String {
+    format!("`gregor config delete {KEY} --topic {topic}`")
+}
+
+async fn alter(admin: &Admin, topic: &str, change: AlterConfigOp) -> Result<(), ClientError> {
+    let operations = AlterConfigOps::from([(KEY.to_owned(), change)]);
+    let changes = SortedMap::from([(ConfigResource::Topic(topic.to_owned()), operations)]);
+    let mut errors = admin.incremental_alter_configs(&changes, false).await?.into_values().filter_map(Result::err);
+    errors.find(|error| error.code() != Some(ErrorCode::UnknownTopicOrPartition)).map_or(Ok(()), Err)
+}
+
+/// Returns the value that applies to a topic, and whether the topic inherits it.
+fn read(entry: &ConfigEntry) -> Option<(usize, bool)> {
+    Some((entry.value.as_ref()?.parse().ok()?, entry.source != ConfigSource::DynamicTopic.code()))
+}
+
+/// Warns if a topic's own value is below that of the brokers and below `factor`, as an interrupted run leaves it.
+pub async fn warn_if_lowered(admin: &Admin, topic: &str, factor: usize) -> Result<(), ClientError> {
+    let described = admin.describe_configs(&[ConfigResource::Topic(topic.to_owned())]).await?.pop();
+    let Some(entry) = described.and_then(|it| it.entries.ok()?.remove(KEY)) else { return Ok(()) };
+    let inherited = entry.synonyms.get(1).and_then(|it| it.value.as_ref()?.parse::<usize>().ok());
+    if let (Some((own, false)), Some(inherited)) = (read(&entry), inherited)
+        && own < inherited.min(factor)
+    {
+        let command = delete_command(topic);
+        let message =
+            format!("topic {topic} keeps {KEY}={own}: for the brokers' {inherited}, run {command} afterwards");
+        announce(tracing::Level::WARN, &message);
+    }
+    Ok(())
+}
+
 /// Refuses a plan that weakens what `acks=all` guarantees, or that interrupts such writes without permission. A dry
-/// run only warns, so that it still shows its plan.
+/// run only warns, so that it still shows its plan. Returns the values that the plan needs.
 pub async fn check(
     admin: &Admin,
+    survey: &PlacementSurvey,
     moves: &[PartitionMove],
     may_interrupt: bool,
     is_dry_run: bool,
-) -> Result<(), CliError> {
+) -> Result<TemporaryMinIsr, CliError> {
     let mut topics: SortedMap<ConfigResource, Vec<&PartitionMove>> = SortedMap::new();
     for change in moves {
         topics.entry(ConfigResource::Topic(change.tp.topic.to_string())).or_default().push(change);
     }
+    let mut most_replicas: SortedMap<&str, usize> = SortedMap::new();
+    for (tp, (_, described)) in &survey.partitions {
+        let most = most_replicas.entry(&tp.topic).or_default();
+        *most = described.replicas.len().max(*most);
+    }
+    let mut temporary = TemporaryMinIsr::default();
     for chunk in Vec::from_iter(topics.keys().cloned()).chunks(TOPICS_PER_REQUEST) {
         for described in admin.describe_configs(chunk).await? {
             let Some(moves) = topics.get(&described.resource) else { continue };
-            let unknown = format!("cannot read {KEY} of topic {}", moves[0].tp.topic);
-            let min_isr = match described.entries {
-                Ok(entries) => entries.get(KEY).and_then(|entry| entry.value.as_ref()?.parse().ok()).ok_or(unknown),
+            let topic: &str = &moves[0].tp.topic;
+            let unknown = format!("cannot read {KEY} of topic {topic}");
+            let setting = match described.entries {
+                Ok(entries) => entries.get(KEY).and_then(read).ok_or(unknown),
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
                 Err(error) => Err(format!("{unknown}: {error}")),
             };
-            match min_isr.and_then(|min_isr| judge(moves, min_isr, may_interrupt)) {
+            let verdict = setting.and_then(|(min_isr, is_inherited)| {
+                // Any lower value would weaken the partition with the most replicas.
+                let lowest = most_replicas.get(topic).copied().unwrap_or(min_isr);
+                let interrupts = |count: usize| moves.iter().any(|change| change.interrupts_writes(count));
+                let lowers = is_inherited && !may_interrupt && interrupts(min_isr) && !interrupts(lowest);
+                if lowers {
+                    temporary.0.insert(topic.to_owned(), lowest);
+                }
+                judge(moves, min_isr, may_interrupt || lowers)
+            });
+            match verdict {
                 Err(refusal) if !is_dry_run => return Err(CliError::new(refusal)),
                 Err(warning) | Ok(Some(warning)) => announce(tracing::Level::WARN, &warning),
                 Ok(None) => {}
             }
         }
     }
-    Ok(())
+    Ok(temporary)
 }
 
 /// Returns why the moves of one topic must not start, or else a warning about them, if any.
