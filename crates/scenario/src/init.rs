@@ -1,4 +1,4 @@
-//! Pure. The files of `gregor sim init`: a first scenario, from an example or from a running cluster, and a CI job.
+//! Pure. The first scenario of `gregor sim init`, from an example or from a running cluster.
 
 use crate::{
     ClusterSpec, Defaults, PropertyMap, Scenario, TopicSpec, Workload, WorkloadKind,
@@ -12,8 +12,6 @@ use protocol::wording::counted;
 pub const DIRECTORY: &str = "scenarios";
 /// The name of the JSON Schema, which is beside the scenarios.
 pub const SCHEMA_FILE: &str = "scenario.schema.json";
-/// A workflow for GitHub Actions that builds gregor and runs the scenarios.
-pub const WORKFLOW: &str = include_str!("init/workflow.yml");
 
 // These limits keep a run within seconds.
 const BROKERS_MAX: usize = 9;
