@@ -33,7 +33,7 @@ pub const SCHEMA_BYTES_MAX: usize = 1 << 20;
 /// The most schemas that one schema may refer to, directly or not.
 pub const REFERENCES_MAX: usize = 256;
 /// The most bytes that the references of one schema may have together.
-const REFERENCES_BYTES_MAX: usize = 4 << 20;
+pub const REFERENCES_BYTES_MAX: usize = 4 << 20;
 /// The longest full name of a type or a field, or URL of a schema.
 const NAME_BYTES_MAX: usize = 1024;
 /// The value of a string in an example, unless the schema restricts it.

@@ -1,5 +1,6 @@
 //! Pure. Avro's "Schema Resolution", with the verdicts and names of Java's `SchemaCompatibility`. That class ignores
-//! logical types; here, a change that makes the reader see another amount or time is incompatible.
+//! logical types; here, a change that makes the reader see another amount or time is incompatible. It also
+//! overlooks that an alias renames the writer's field or type (`Schema.applyAliases`), which then lacks its old name.
 
 use std::mem::discriminant;
 
@@ -56,8 +57,9 @@ impl Comparison<'_> {
                 }
             }
             (Shape::Record { names, fields }, Shape::Record { names: written_names, fields: written }) => {
+                let taken = &mut SortedSet::new();
                 for (name, field) in names.list.iter().zip(fields) {
-                    reasons.include(self.field(name, field, written_names, written)?.at(name).at("fields"));
+                    reasons.include(self.field(name, field, written_names, written, taken)?.at(name).at("fields"));
                 }
             }
             _ => reasons = logical_types(reader, writer),
@@ -66,23 +68,38 @@ impl Comparison<'_> {
     }
 
     /// A reader takes the branch with the writer's name, or else the first that matches (Java's `Resolver`), even if a
-    /// later branch would fit better.
+    /// later branch would fit better. Some readers prefer a branch with that name as an alias.
     fn union(&self, branches: &[TypeId], writer_id: TypeId) -> Result<Reasons> {
         self.budget.spend(branches.len() / 4)?;
         let (types, writer) = (&self.reader.types, &self.writer.types[writer_id]);
         let mut candidates = branches.iter().copied().filter(|&branch| shapes_match(&types[branch], writer));
         let exact = candidates.clone().find(|&branch| types[branch].name == writer.name);
-        match exact.or_else(|| candidates.find(|&branch| names_match(&types[branch], writer))) {
-            Some(branch) => self.compare(branch, writer_id),
-            None => Ok(Reasons::one("MISSING_UNION_BRANCH", format!("the reader's union lacks {}", writer.name))),
+        let mut reasons = match exact.or_else(|| candidates.find(|&branch| names_match(&types[branch], writer))) {
+            Some(branch) => self.compare(branch, writer_id)?,
+            None => Reasons::one("MISSING_UNION_BRANCH", format!("the reader's union lacks {}", writer.name)),
+        };
+        for &branch in branches.iter().filter(|&&it| writer.is_named() && types[it].aliases.contains(&writer.name)) {
+            reasons.include(self.compare(branch, writer_id)?);
         }
+        Ok(reasons)
     }
 
-    fn field(&self, name: &String, field: &Field, written_names: &Names, written: &[Field]) -> Result<Reasons> {
+    fn field(
+        &self,
+        name: &String,
+        field: &Field,
+        written_names: &Names,
+        written: &[Field],
+        taken: &mut SortedSet<usize>,
+    ) -> Result<Reasons> {
         self.budget.spend(1 + field.aliases.len())?;
         let names = field.aliases.iter().chain([name]);
         let sources: SortedSet<usize> = names.filter_map(|name| written_names.positions.get(name).copied()).collect();
         Ok(match sources.first() {
+            Some(&source) if !taken.insert(source) => {
+                let source = &written_names.list[source];
+                Reasons::one("NAME_MISMATCH", format!("several fields have `{source}` as their name or alias"))
+            }
             Some(&source) if sources.len() == 1 => self.compare(field.type_id, written[source].type_id)?,
             Some(_) => {
                 Reasons::one("NAME_MISMATCH", format!("`{name}` and its aliases match several of the writer's fields"))

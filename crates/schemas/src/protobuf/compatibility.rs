@@ -2,8 +2,9 @@
 //! that it overlooks are incompatible here, because the reader loses the value or fails: a number that stops being
 //! `repeated` in proto3, and a string or message that becomes `required`.
 
-use collections::SortedSet;
-use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use collections::{SortedMap, SortedSet};
+use prost_reflect::prost_types::{FieldDescriptorProto, field_descriptor_proto::Label};
+use prost_reflect::{Kind, MessageDescriptor, Syntax};
 
 use super::{ProtobufSchema, declared_oneof, label, type_name};
 use crate::budget::Budget;
@@ -29,12 +30,30 @@ impl ProtobufSchema {
             }
         }
         while let Some((read, written)) = comparison.pending.pop() {
-            budget.spend(read.fields().len() + written.fields().len())?;
+            budget.spend([&read, &written].iter().map(|it| it.fields().len() + it.extensions().len()).sum())?;
             budget.spend_on_bytes(read.full_name().len() + written.full_name().len())?;
             reasons.include(comparison.message(&read, &written).at(local_name(&read)));
         }
         Ok(reasons)
     }
+}
+
+/// A field or an extension, which are the same in a record.
+struct Field {
+    name: String,
+    kind: Kind,
+    label: Option<&'static str>,
+    is_required: bool,
+}
+
+fn fields(message: &MessageDescriptor) -> SortedMap<i32, Field> {
+    let field = |declared: &FieldDescriptorProto, kind: Kind, syntax: Syntax| {
+        let (name, is_required) = (declared.name().to_owned(), declared.label() == Label::Required);
+        (declared.number(), Field { name, kind, label: label(declared, syntax), is_required })
+    };
+    let own = message.fields().map(|it| field(it.field_descriptor_proto(), it.kind(), it.parent_file().syntax()));
+    let added = message.extensions().map(|it| field(it.field_descriptor_proto(), it.kind(), it.parent_file().syntax()));
+    own.chain(added).collect()
 }
 
 /// The pairs of a reader's and a writer's message. Each is compared once.
@@ -53,30 +72,30 @@ impl Comparison {
 
     fn message(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) -> Reasons {
         let mut reasons = oneofs(reader, writer);
-        for read in reader.fields() {
-            let written = writer.get_field(read.number());
-            if read.is_required() && !written.as_ref().is_some_and(FieldDescriptor::is_required) {
+        let mut unread = fields(writer);
+        for (number, read) in fields(reader) {
+            let written = unread.remove(&number);
+            if read.is_required && !written.as_ref().is_some_and(|field| field.is_required) {
                 reasons.include(
-                    Reasons::one("REQUIRED_FIELD_ADDED", "only the reader requires this field").at(read.name()),
+                    Reasons::one("REQUIRED_FIELD_ADDED", "only the reader requires this field").at(&read.name),
                 );
             } else if let Some(written) = written {
-                reasons.include(self.field(&read, &written).at(read.name()));
+                reasons.include(self.field(&read, &written).at(&read.name));
             }
         }
-        for written in writer.fields().filter(|field| field.is_required() && reader.get_field(field.number()).is_none())
-        {
+        for written in unread.values().filter(|field| field.is_required) {
             reasons.include(
-                Reasons::one("REQUIRED_FIELD_REMOVED", "the reader lacks this required field").at(written.name()),
+                Reasons::one("REQUIRED_FIELD_REMOVED", "the reader lacks this required field").at(&written.name),
             );
         }
         reasons
     }
 
-    fn field(&mut self, reader: &FieldDescriptor, writer: &FieldDescriptor) -> Reasons {
-        let differ = |kind| Reasons::differ(kind, type_name(&reader.kind()), type_name(&writer.kind()));
-        match (reader.kind(), writer.kind()) {
-            (Kind::Message(read), Kind::Message(written)) if reader.is_map() == writer.is_map() => {
-                if !reader.is_map() && local_name(&read) != local_name(&written) {
+    fn field(&mut self, reader: &Field, writer: &Field) -> Reasons {
+        let differ = |kind| Reasons::differ(kind, type_name(&reader.kind), type_name(&writer.kind));
+        match (reader.kind.clone(), writer.kind.clone()) {
+            (Kind::Message(read), Kind::Message(written)) if read.is_map_entry() == written.is_map_entry() => {
+                if !read.is_map_entry() && local_name(&read) != local_name(&written) {
                     return differ("FIELD_NAMED_TYPE_CHANGED");
                 }
                 self.enqueue(read, written);
@@ -85,8 +104,8 @@ impl Comparison {
             (Kind::Message(_), _) | (_, Kind::Message(_)) => differ("FIELD_KIND_CHANGED"),
             (read, written) if encoding(&read) != encoding(&written) => differ("FIELD_SCALAR_KIND_CHANGED"),
             (Kind::String | Kind::Bytes, _) => Reasons::default(),
-            _ => match [reader, writer].map(|it| label(it.field_descriptor_proto(), it.parent_file().syntax())) {
-                [read, Some(written)] if read.map_or(writer.is_list(), |read| read != written) => {
+            _ => match [reader.label, writer.label] {
+                [read, Some(written)] if read.map_or(written == "repeated", |read| read != written) => {
                     Reasons::differ("FIELD_NUMERIC_LABEL_CHANGED", read.unwrap_or("no label"), written)
                 }
                 _ => Reasons::default(),

@@ -63,7 +63,14 @@ fn compatibility_follows_schema_resolution() {
     let symbols = |symbols: &[&str]| json!({"type": "enum", "name": "E", "symbols": symbols});
     let fixed = |size| json!({"type": "fixed", "name": "F", "size": size});
     let time = |name| json!({"type": "long", "logicalType": name});
+    let two = |name| record(name, &[("a", json!("int")), ("b", json!("int"))]);
     for (reader, writer, expected) in [
+        (with(two("R"), "/fields/1", "aliases", json!(["a"])), one("a"), "NAME_MISMATCH"),
+        (
+            json!([one("a"), with(two("S"), "", "aliases", json!(["R"]))]),
+            one("a"),
+            "READER_FIELD_MISSING_DEFAULT_VALUE",
+        ),
         (list("long"), list("int"), "ok"),
         (list("int"), list("long"), "TYPE_MISMATCH"),
         (json!("double"), json!(["int", "float"]), "ok"),

@@ -127,6 +127,24 @@ fn parse_rejects_what_the_library_cannot_take() {
 }
 
 #[test]
+fn long_token_does_not_overflow_stack() {
+    let long = "é".repeat(100_000);
+    proto3(format!("// {long}\n option java_package = '{long}';"));
+}
+
+#[test]
+fn compatibility_treats_extension_as_field() {
+    let extended = |kind| format!("message M {{ extensions 5; }} extend M {{ optional {kind} e = 5; }}");
+    let [bytes, string, number, field] =
+        [extended("bytes"), extended("string"), extended("int32"), "message M { optional int32 e = 5; }".to_owned()]
+            .map(|text| parse(Format::Protobuf, text, &[]));
+    assert_eq!([verdict(&bytes, &string), verdict(&field, &number)], ["ok"; 2]);
+    for (reader, writer) in [(&number, &string), (&field, &string), (&string, &field)] {
+        assert_eq!(verdict(reader, writer), "FIELD_SCALAR_KIND_CHANGED");
+    }
+}
+
+#[test]
 fn depth_of_record_is_limited_through_any() {
     let schema = proto3("import 'google/protobuf/any.proto'; message M { google.protobuf.Any any = 1; M m = 2; }");
     assert_round_trip(&schema, &nest(99, json!({}), |inner| json!({"m": inner})));
