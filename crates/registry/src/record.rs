@@ -116,16 +116,6 @@ pub(crate) struct UsedId {
     pub(crate) hash: Uuid,
 }
 
-impl UsedId {
-    pub(crate) fn of(version: &Version) -> Self {
-        Self { guid: version.guid, format: version.definition.format, hash: version.definition.hash() }
-    }
-
-    pub(crate) fn is_of(&self, definition: &Definition) -> bool {
-        self.format == definition.format && self.hash == definition.hash()
-    }
-}
-
 /// One change. A value of `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Record {

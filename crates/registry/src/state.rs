@@ -5,8 +5,9 @@ use crate::{
     error::{ApiError, Code},
     record::{CompatibilityLevel, Config, Definition, LogEntry, Mode, Record, Scope, UsedId, Version},
 };
+use client::Uuid;
 use collections::{SortedMap, SortedSet};
-use schemas::{REFERENCES_MAX, Reference, Schema};
+use schemas::{REFERENCES_BYTES_MAX, REFERENCES_MAX, Reference, Schema};
 use std::collections::VecDeque;
 
 /// Everything that a registry knows. It changes only by applying records.
@@ -106,6 +107,15 @@ impl RegistryState {
         &self.used_ids
     }
 
+    /// Returns a hash of a definition and of what it refers to. After a hard deletion, the same subject and version can
+    /// name another schema.
+    pub(crate) fn deep_hash(&self, definition: &Definition) -> Uuid {
+        let targets = definition.references.iter().filter_map(|it| self.version(&it.subject, it.version));
+        targets.fold(definition.hash(), |hash, target| {
+            Uuid::from_bytes(md5::compute([hash.into_bytes(), target.guid.into_bytes()].concat()).0)
+        })
+    }
+
     /// Returns the highest id that a schema has ever had, or 0.
     pub(crate) fn id_max(&self) -> i32 {
         self.id_max
@@ -136,7 +146,7 @@ impl RegistryState {
     /// Returns the schemas to which a definition refers, the nearest first: of two with one name, the first counts.
     pub(crate) fn resolve(&self, definition: &Definition) -> Result<Vec<Reference>, ApiError> {
         let (mut pending, mut seen) = (VecDeque::from_iter(&definition.references), SortedSet::new());
-        let mut resolved = Vec::new();
+        let (mut resolved, mut bytes) = (Vec::new(), 0);
         while let Some(reference) = pending.pop_front() {
             if !seen.insert(reference) {
                 continue;
@@ -151,6 +161,10 @@ impl RegistryState {
                         "the subject '{subject}' has no version {number} of the type {format}"
                     ))
                 })?;
+            bytes += reference.name.len() + target.definition.text.len();
+            if bytes > REFERENCES_BYTES_MAX {
+                return Err(ApiError::invalid_schema(format!("it refers to more than {REFERENCES_BYTES_MAX} bytes")));
+            }
             pending.extend(&target.definition.references);
             resolved.push(Reference { name: reference.name.clone(), text: target.definition.text.clone() });
         }

@@ -51,7 +51,8 @@ impl Call<'_> {
                 )));
             }
             if is_permanent {
-                records.push(Record::UsedId(version.id, UsedId::of(version)));
+                let (format, hash) = (version.definition.format, self.state.deep_hash(&version.definition));
+                records.push(Record::UsedId(version.id, UsedId { guid: version.guid, format, hash }));
                 records.push(Record::VersionTombstone(subject.to_owned(), version.number));
             } else {
                 records.push(Record::Version(Version { is_deleted: true, ..version.clone() }));

@@ -151,7 +151,7 @@ impl<'a> Call<'a> {
             let subjects = versions.chunk_by(|one, other| one.subject == other.subject);
             versions = subjects.filter_map(|versions| versions.last().copied()).collect();
         }
-        let described = versions.into_iter().map(|version| self.describe(version)).collect::<Result<_, _>>()?;
-        self.request.page(&["subjectPrefix", "deleted", "latestOnly"], described)
+        let selected = self.request.select(&["subjectPrefix", "deleted", "latestOnly"], versions)?;
+        reply(selected.into_iter().map(|version| self.describe(version)).collect::<Result<_, _>>()?)
     }
 }

@@ -5,7 +5,7 @@
 use super::{Call, Outcome, change, reply, request};
 use crate::{
     error::{ApiError, Code},
-    record::{Definition, Mode, RECORD_BYTES_MAX, Record, Version, VersionReference},
+    record::{Definition, Mode, RECORD_BYTES_MAX, Record, UsedId, Version, VersionReference},
 };
 use client::Uuid;
 use schemas::{Format, REFERENCES_MAX, Schema};
@@ -167,8 +167,10 @@ impl<'a> Call<'a> {
 
     /// Returns whether another schema has, or has had, an id and a guid that match.
     fn is_taken(&self, definition: &Definition, matches: impl Fn(i32, Uuid) -> bool) -> bool {
+        let is_other =
+            |used: &UsedId| (used.format, used.hash) != (definition.format, self.state.deep_hash(definition));
         self.state.all_versions().any(|it| matches(it.id, it.guid) && *it.definition != *definition)
-            || self.state.used_ids().iter().any(|(id, used)| matches(*id, used.guid) && !used.is_of(definition))
+            || self.state.used_ids().iter().any(|(id, used)| matches(*id, used.guid) && is_other(used))
     }
 
     fn choose_id(&self, candidate: &Candidate) -> Result<i32, ApiError> {

@@ -57,14 +57,19 @@ impl ApiRequest {
 
     /// Replies with the part of a list that `offset` and `limit` select. The call also accepts the parameters `names`.
     pub(super) fn page(&self, names: &[&str], mut items: Vec<Value>) -> Outcome {
+        items.dedup();
+        reply(self.select(names, items)?.into())
+    }
+
+    /// Returns the items of [`Self::page`], for a list that is costly to describe.
+    pub(super) fn select<T>(&self, names: &[&str], items: Vec<T>) -> Result<Vec<T>, ApiError> {
         self.accept(&[names, &["offset", "limit"]].concat())?;
         let positive = |name| match self.text(name).map_or(Ok(0), str::parse::<i64>) {
             Ok(number) => Ok(usize::try_from(number).ok().filter(|number| *number > 0)),
             Err(_) => Err(Code::BadRequest.with(format!("The parameter '{name}' must be an integer"))),
         };
         let (offset, limit) = (positive("offset")?.unwrap_or(0), positive("limit")?.unwrap_or(usize::MAX));
-        items.dedup();
-        reply(items.into_iter().skip(offset).take(limit).collect())
+        Ok(items.into_iter().skip(offset).take(limit).collect())
     }
 
     pub(super) fn body<T: DeserializeOwned>(&self, fields: &[&str]) -> Result<T, ApiError> {

@@ -114,6 +114,34 @@ fn id_goes_to_no_other_schema_after_hard_deletion_or_by_import() {
 }
 
 #[test]
+fn id_and_guid_do_not_return_when_reference_names_another_schema() {
+    let mut registry = Fixture::default();
+    let fixed = |size| json!({"schema": json!({"type": "fixed", "name": "Id", "size": size}).to_string()});
+    let list = json!({"schema": r#"["Id"]"#, "references": [{"name": "Id", "subject": "id", "version": 1}]});
+    let [old, new] = [4, 8].map(|size| {
+        registry.register("id", fixed(size));
+        let version = registry.send("POST /subjects/list/versions", list.clone());
+        for target in ["list", "list?permanent=true", "id", "id?permanent=true"] {
+            registry.call(&format!("DELETE /subjects/{target}"));
+        }
+        version
+    });
+    assert_ne!(old["guid"], new["guid"]);
+    registry.register("id", fixed(8));
+    registry.send("PUT /mode/list", json!({"mode": "IMPORT"}));
+    assert_eq!([old, new].map(|version| registry.register("list", version)), [42205, 4]);
+}
+
+#[test]
+fn references_are_not_copied_beyond_their_limit() {
+    let mut registry = Fixture::default();
+    registry.register("a", json!({"schema": json!({"type": "int", "x": "x".repeat(50_000)}).to_string()}));
+    let references: Value = (0..100).map(|it| json!({"name": it.to_string(), "subject": "a", "version": 1})).collect();
+    let definition = serde_json::from_value(with(avro("int"), json!({"references": references}))).unwrap();
+    assert!(registry.state.resolve(&definition).is_err());
+}
+
+#[test]
 fn guid_differs_when_two_formats_have_same_text() {
     let mut registry = Fixture::default();
     for format in ["AVRO", "JSON"] {
