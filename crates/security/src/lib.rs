@@ -20,6 +20,7 @@ mod tls;
 pub use client::ClientSecurity;
 pub use files::read_file;
 pub use listener::ListenerSecurity;
+pub use remote::https_config;
 pub use settings::{JAAS_FILE, SecurityConfigError, SecuritySettings};
 
 /// Returns the name of the cryptographic provider, for `gregor --version`.

@@ -11,6 +11,19 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 const TIMEOUT: Duration = Duration::from_secs(10);
 const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 
+/// Returns the TLS configuration of an HTTP client, which trusts the trust store and the operating system's certificates.
+///
+/// # Errors
+/// The trust store cannot be read.
+pub fn https_config(settings: &SecuritySettings) -> Result<TlsConfig, SecurityConfigError> {
+    let trusted =
+        stores::trusted(settings)?.into_iter().flatten().chain(rustls_native_certs::load_native_certs().certs);
+    let roots: Vec<_> = trusted.map(|der| Certificate::from_der(&der).to_owned()).collect();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let tls = TlsConfig::builder().root_certs(RootCerts::new_with_certs(&roots));
+    Ok(tls.unversioned_rustls_crypto_provider(provider).build())
+}
+
 /// The location of a document.
 pub(crate) enum DocumentSource {
     File(String),
@@ -27,13 +40,7 @@ impl DocumentSource {
         if !url.starts_with("https://") && !url.starts_with("http://") {
             return Err(settings.error(key, "must be a URL for OAUTHBEARER: write https://HOST/PATH or file:PATH"));
         }
-        let trusted =
-            stores::trusted(settings)?.into_iter().flatten().chain(rustls_native_certs::load_native_certs().certs);
-        let roots: Vec<_> = trusted.map(|der| Certificate::from_der(&der).to_owned()).collect();
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let tls = TlsConfig::builder().root_certs(RootCerts::new_with_certs(&roots));
-        let tls = tls.unversioned_rustls_crypto_provider(provider).build();
-        let config = ureq::Agent::config_builder().tls_config(tls).timeout_global(Some(TIMEOUT));
+        let config = ureq::Agent::config_builder().tls_config(https_config(settings)?).timeout_global(Some(TIMEOUT));
         Ok(Self::Http(config.https_only(url.starts_with("https:")).build().into(), url.to_owned()))
     }
 
