@@ -1,6 +1,6 @@
 //! What an operator asks of a cluster, on top of the client: its [`health`], the lag and the offsets of its
 //! [`consumer_groups`], its [`open_transactions`], a search in its [`records`], and a new [`placement`] of its
-//! replicas.
+//! replicas. Its [`schema_registry`] client reads and writes records that have a schema.
 //!
 //! The command line and the console both use it, and so give the same answers. It prints nothing, and works against
 //! Apache Kafka too.
@@ -10,5 +10,6 @@ pub mod health;
 pub mod open_transactions;
 pub mod placement;
 pub mod records;
+pub mod schema_registry;
 pub mod text;
 pub mod times;

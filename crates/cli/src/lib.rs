@@ -18,6 +18,7 @@ mod node_process;
 pub mod output;
 mod processes;
 mod properties;
+mod registry_options;
 mod session;
 mod simulator;
 mod transaction_hints;

@@ -124,6 +124,16 @@ impl Session {
         options
     }
 
+    /// Returns the cluster that the command is meant for.
+    pub fn target(&self) -> &ClusterTarget {
+        &self.target
+    }
+
+    /// Returns the cluster's id, once the session has fetched metadata.
+    pub fn cluster_id(&self) -> Option<String> {
+        self.cluster.view().cluster_id().map(str::to_owned)
+    }
+
     /// Returns whether the broker is a local node that had a fault when the command connected.
     pub fn has_fault(&self, broker: BrokerId) -> bool {
         self.local.as_ref().is_some_and(|local| local.has_fault(broker.0))

@@ -7,6 +7,7 @@
 //! - GET changes nothing, so a read-only console refuses every other method.
 
 use crate::ConsoleOptions;
+use administration::schema_registry::RegistryLocation;
 use axum::{
     extract::{Request, State},
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header},
@@ -51,11 +52,12 @@ enum Verdict {
 
 impl AccessPolicy {
     pub(crate) fn new(port: u16, options: &ConsoleOptions) -> Self {
+        let has_registry_login = matches!(&options.registry, RegistryLocation::Named(registry) if registry.has_login());
         // A cryptographic generator, seeded by the operating system.
         let random = || (0..3).map(|_| format!("{:016x}", runtime::rand::next())).collect();
         Self {
             port,
-            token: options.client.connection.security.is_some().then(random),
+            token: (options.client.connection.security.is_some() || has_registry_login).then(random),
             is_read_only: options.is_read_only,
         }
     }

@@ -3,6 +3,7 @@
 
 mod groups;
 mod nodes;
+mod produce;
 mod topics;
 
 use crate::{
@@ -88,7 +89,7 @@ impl From<String> for ActionOutcome {
 }
 
 fn find(name: &str) -> Result<&'static ActionKind, String> {
-    let mut all = topics::KINDS.iter().chain(&groups::KINDS).chain(&nodes::KINDS);
+    let mut all = topics::KINDS.iter().chain([&produce::KIND]).chain(&groups::KINDS).chain(&nodes::KINDS);
     all.find(|kind| kind.name == name).ok_or_else(|| format!("there is no action '{name}'"))
 }
 

@@ -22,7 +22,10 @@ mod traffic;
 mod transactions;
 mod what_if;
 
-use administration::health::{AddressOrigin, LocalNodes, ProbePlan, QuorumState};
+use administration::{
+    health::{AddressOrigin, LocalNodes, ProbePlan, QuorumState},
+    schema_registry::RegistryLocation,
+};
 use client::ClusterOptions;
 use collections::SortedMap;
 use futures_util::future::BoxFuture;
@@ -49,8 +52,18 @@ pub struct ConsoleOptions {
     pub command_arguments: Vec<String>,
     /// The nodes, if the cluster is a local one.
     pub local: Option<Box<dyn LocalControl>>,
+    /// Where the schemas of the records are.
+    pub registry: RegistryLocation,
     /// Whether the console refuses every change.
     pub is_read_only: bool,
+}
+
+impl ConsoleOptions {
+    /// Returns the argument with which `gregor consume` or `gregor produce` uses the same registry, if it needs one.
+    fn registry_argument(&self) -> Option<String> {
+        let RegistryLocation::Named(registry) = &self.registry else { return None };
+        Some(format!("--schema-registry={}", registry.url()))
+    }
 }
 
 /// A local cluster and its control API. An error is one line for the user.

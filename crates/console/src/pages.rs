@@ -12,6 +12,7 @@ pub(crate) mod outcomes;
 pub(crate) mod overview;
 mod reassignments;
 pub(crate) mod record;
+pub(crate) mod schemas;
 pub(crate) mod timeline;
 pub(crate) mod topics;
 pub(crate) mod what_if;
@@ -29,10 +30,11 @@ use std::sync::Arc;
 use widgets::{Tone, badge};
 
 /// The name and the path of each section.
-const SECTIONS: [(&str, &str); 6] = [
+const SECTIONS: [(&str, &str); 7] = [
     ("Overview", "/"),
     ("Topics", "/topics"),
     ("Messages", "/messages"),
+    ("Schemas", "/schemas"),
     ("Groups", "/groups"),
     ("ACLs", "/acls"),
     ("Timeline", "/timeline"),

@@ -64,6 +64,8 @@ pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
         .route("/record", get(pages::record::details).layer(in_turn.clone()))
         .route("/record/outcomes", get(pages::outcomes::look_up))
         .route("/record/value", get(pages::record::value).layer(in_turn))
+        .route("/schemas", get(pages::schemas::list))
+        .route("/schema", get(pages::schemas::details))
         .route("/groups", get(groups::list))
         .route("/group", get(groups::details))
         .route("/timeline", get(pages::timeline::page))

@@ -21,7 +21,11 @@ use crate::{
     offsets::{self, EARLIEST, LATEST},
     snapshot::ClusterSnapshot,
 };
-use administration::{health::ProbePlan, records::RecordFilter};
+use administration::{
+    health::ProbePlan,
+    records::RecordFilter,
+    schema_registry::{RecordDecoder, may_have_schema},
+};
 use bytes::{Buf, Bytes};
 use client::{ClientError, Compression, ConsumerRecord, ErrorCode, IsolationLevel, Offset, PartitionName, TopicId};
 use collections::{SortedMap, SortedSet};
@@ -34,7 +38,7 @@ use protocol::{
         fetch_request::{FetchPartition, FetchTopic},
         topic_name,
     },
-    record_batch::{BatchError, BatchHeader, HEADER_BYTES, Record, batches, check_crc, records},
+    record_batch::{BatchError, BatchHeader, HEADER_BYTES, Record, RecordViews, batches, check_crc, records},
 };
 use query::SearchScope;
 use runtime::{
@@ -121,6 +125,7 @@ pub(crate) struct Scan {
     pub(crate) bytes: u64,
     /// What could not be read, and why.
     pub(crate) notices: ScanNotices,
+    pub(crate) decoder: RecordDecoder,
 }
 
 impl Scan {
@@ -155,6 +160,7 @@ impl Scan {
         }
         let total = cursors.iter().map(|cursor| cursor.remaining() as f64).sum();
         let (filter, fetched) = (query.filter.clone(), VecDeque::new());
+        let registry = (!query.is_raw).then(|| monitor.options().registry.clone());
         Self {
             monitor,
             brokers,
@@ -172,6 +178,7 @@ impl Scan {
             records: 0,
             bytes: 0,
             notices,
+            decoder: RecordDecoder::new(registry, cluster.cluster_id.clone()),
         }
     }
 
@@ -225,9 +232,9 @@ impl Scan {
         self.fetched.push_front((index, bytes));
         let mut found = Vec::new();
         for record in decoded {
-            let (key, value) = (record.key.as_deref(), record.value.as_deref());
-            if self.filter.as_ref().is_none_or(|filter| filter.matches(key, value, &record.headers)) {
-                found.push(consumer_record(&tp, &header, record));
+            let (record, undecoded) = (consumer_record(&tp, &header, record), &mut self.notices.undecoded);
+            if self.filter.as_ref().is_none_or(|filter| self.decoder.decode(&record).matches(filter, undecoded)) {
+                found.push(record);
             }
             self.allow_cancellation().await;
         }
@@ -379,11 +386,14 @@ impl Scan {
     }
 }
 
-/// Searches a batch as a whole, which is several times faster than to decode its records.
+/// Searches a batch as a whole, which is faster than to decode its records. A schema can hide a text.
 fn cannot_match(filter: &RecordFilter, header: &BatchHeader, batch: &[u8]) -> bool {
-    let lacks_text = |bytes: &[u8]| filter.find(bytes).is_none();
+    let lacks_text = |bytes: &[u8]| {
+        filter.find(bytes).is_none()
+            && RecordViews::new(header, bytes).all(|it| it.is_ok_and(|it| !may_have_schema(&it)))
+    };
     match header.compression().filter(|_| filter.is_literal()) {
-        Some(Compression::None) => lacks_text(batch),
+        Some(Compression::None) => lacks_text(&batch[HEADER_BYTES..]),
         Some(codec) => decompress(codec, &batch[HEADER_BYTES..], BATCH_BYTES_MAX).is_ok_and(|it| lacks_text(&it)),
         None => false,
     }

@@ -1,19 +1,22 @@
 //! The JSON form of a record. It can be seven times as large as the record, so it is only ever written, never built.
 
+use crate::schema_registry::{DecodedRecord, Decoding, RecordPart};
 use base64::{display::Base64Display, engine::general_purpose::STANDARD};
-use client::{ConsumerRecord, RecordHeader};
+use client::RecordHeader;
 use collections::SortedMap;
 use serde::{Serialize, Serializer, ser::SerializeMap};
 use std::{fmt, io};
 
 /// Writes a record as one line with a JSON object, in many small writes. A key or a value that is not UTF-8 is also in
 /// `key_base64` or `value_base64`. If a header is not, or its key is repeated, `headers_base64` lists all of them as pairs.
+/// A value with a schema is JSON instead of text, beside `value_schema_id`, or else has a `value_error`; so is a key.
 ///
 /// # Errors
 /// Those of `out`.
-pub fn write_json(record: &ConsumerRecord, out: &mut dyn io::Write) -> io::Result<()> {
+pub fn write_json(decoded: &DecodedRecord<'_>, out: &mut dyn io::Write) -> io::Result<()> {
     let is_binary = |part: Option<&[u8]>| part.is_some_and(|bytes| str::from_utf8(bytes).is_err());
-    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    let record = decoded.stored;
+    let parts = [RecordPart::Key, RecordPart::Value].map(|part| (part.name(), decoded.part(part)));
     let headers = LastHeaders::new(&record.headers);
     let mut serializer = serde_json::Serializer::new(&mut *out);
     let mut object = serializer.serialize_map(None)?;
@@ -21,12 +24,21 @@ pub fn write_json(record: &ConsumerRecord, out: &mut dyn io::Write) -> io::Resul
     object.serialize_entry("partition", &record.partition.0)?;
     object.serialize_entry("offset", &record.offset.0)?;
     object.serialize_entry("timestamp", &record.timestamp.0)?;
-    object.serialize_entry("key", &key.map(LossyText))?;
-    object.serialize_entry("value", &value.map(LossyText))?;
+    for (name, (bytes, decoding)) in parts {
+        match decoding {
+            Decoding::Json { value, .. } => object.serialize_entry(name, value)?,
+            Decoding::Plain | Decoding::Failed(_) => object.serialize_entry(name, &bytes.map(|it| LossyText(it)))?,
+        }
+    }
     object.serialize_entry("headers", &headers)?;
-    for (name, part) in [("key_base64", key), ("value_base64", value)] {
-        if is_binary(part) {
-            object.serialize_entry(name, &part.map(Base64Text))?;
+    for (name, (bytes, decoding)) in parts {
+        if let Decoding::Json { id, .. } = decoding {
+            object.serialize_entry(&format!("{name}_schema_id"), id)?;
+        } else if let Some(bytes) = bytes.filter(|bytes| is_binary(Some(&bytes[..]))) {
+            object.serialize_entry(&format!("{name}_base64"), &Base64Text(bytes))?;
+        }
+        if let Decoding::Failed(why) = decoding {
+            object.serialize_entry(&format!("{name}_error"), why)?;
         }
     }
     if headers.0.len() < record.headers.len() || record.headers.iter().any(|it| is_binary(it.value.as_deref())) {

@@ -7,7 +7,7 @@ use crate::{
     properties,
     session::{AddressOrigin, ClusterTarget, Session},
 };
-use administration::health::is_same_address;
+use administration::{health::is_same_address, schema_registry::RegistryClient};
 use client::{ConnectionOptions, cluster::ClusterOptions};
 use metadata::config::duration;
 use std::{
@@ -194,6 +194,7 @@ fn parse_servers(text: &str, origin: AddressOrigin) -> Result<Vec<String>, CliEr
 pub(super) fn client_options(servers: Vec<String>, file: Option<&Path>) -> Result<ClusterOptions, CliError> {
     let properties = client_config::read(file, &[])?;
     let unused = properties.iter().filter(|(key, _)| !client_config::is_connection_key(key));
+    let unused = unused.filter(|(key, value)| !RegistryClient::uses_property(key, value));
     unused.for_each(|(key, _)| client_config::warn_without_effect(key));
     client_config::cluster_options(servers, &properties)
 }

@@ -5,8 +5,10 @@ use crate::{
     health,
     output::CliError,
     properties,
+    registry_options::{self, RegistryOption},
     session::{AddressOrigin, ClusterTarget},
 };
+use administration::schema_registry::{RegistryClient, RegistryLocation};
 use console::{ConsoleOptions, LocalControl, LocalObservation};
 use runtime::{
     net::Listener,
@@ -41,12 +43,15 @@ pub struct ConsoleArgs {
     /// Refuse every change to the cluster
     #[arg(long)]
     read_only: bool,
+    #[command(flatten)]
+    registry: RegistryOption,
 }
 
 impl ConsoleArgs {
     /// Serves the console until Ctrl-C. It needs no broker to start, and shows why it cannot reach one.
     pub fn run(self) -> Result<ExitCode, CliError> {
         let target = self.bootstrap.target()?;
+        let registry = self.registry.locate(&target)?;
         block_on_real(async {
             let listener = match self.port {
                 Some(port) => console::listen(port).await.map_err(|error| {
@@ -55,7 +60,7 @@ impl ConsoleArgs {
                 None => listen_near(console::DEFAULT_PORT).await?,
             };
             let (signals, (_trigger, stop)) = (TerminationSignals::install()?, shutdown());
-            let options = ConsoleOptions { is_read_only: self.read_only, ..options(target) };
+            let options = ConsoleOptions { is_read_only: self.read_only, ..options(target, registry) };
             println!("console  {}", console::serve(listener, options, stop));
             eprintln!("press Ctrl-C to stop");
             signals.received().await;
@@ -73,7 +78,7 @@ async fn listen_near(preferred: u16) -> std::io::Result<Listener> {
 
 /// The commands that the console shows always name their cluster. In another terminal, a profile or a variable could
 /// select another one.
-fn options(target: ClusterTarget) -> ConsoleOptions {
+fn options(target: ClusterTarget, registry: RegistryLocation) -> ConsoleOptions {
     let mut command_arguments = vec!["-b".to_owned(), target.options.bootstrap.join(",")];
     if let Some(file) = target.client_file {
         let file = std::path::absolute(&file).unwrap_or(file);
@@ -81,7 +86,14 @@ fn options(target: ClusterTarget) -> ConsoleOptions {
     }
     let local =
         target.local.map(|cluster| Box::new(LocalDirectory(cluster.folder().to_owned())) as Box<dyn LocalControl>);
-    ConsoleOptions { client: target.options, origin: target.origin, command_arguments, local, is_read_only: false }
+    ConsoleOptions {
+        client: target.options,
+        origin: target.origin,
+        command_arguments,
+        local,
+        registry,
+        is_read_only: false,
+    }
 }
 
 /// Serves the console of the local cluster in `dir`, as its super user. Returns its URL.
@@ -90,7 +102,7 @@ fn options(target: ClusterTarget) -> ConsoleOptions {
 /// The cluster or its credentials cannot be read, or no port is free.
 pub(super) async fn serve_local(dir: &Path, stop: Shutdown) -> Result<String, CliError> {
     let cluster = LocalCluster::open(dir)?;
-    let options = options(ClusterTarget::local(&cluster)?);
+    let options = options(ClusterTarget::local(&cluster)?, registry_options::of_local(cluster.folder().to_owned()));
     Ok(console::serve(listen_near(cluster.console_port()).await?, options, stop))
 }
 
@@ -101,12 +113,15 @@ pub(super) async fn serve_local(dir: &Path, stop: Shutdown) -> Result<String, Cl
 pub(super) async fn serve_development(
     address: &str,
     file: Option<PathBuf>,
+    registry_url: &str,
     stop: Shutdown,
 ) -> Result<String, CliError> {
     let given = crate::client_config::read(file.as_deref(), &[])?;
     let client = crate::client_config::cluster_options(vec![address.to_owned()], &given)?;
     let origin = AddressOrigin::CommandLine;
-    let options = options(ClusterTarget { options: client, client_file: file, origin, local: None, wait: None });
+    let target = ClusterTarget { options: client, client_file: file, origin, local: None, wait: None };
+    let options =
+        options(target, RegistryLocation::Named(RegistryClient::new(registry_url, &[]).map_err(CliError::new)?));
     Ok(console::serve(listen_near(console::DEFAULT_PORT).await?, options, stop))
 }
 

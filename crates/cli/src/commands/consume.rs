@@ -1,13 +1,16 @@
 //! `gregor consume`: a console consumer that prints the records of a topic, alone or as a member of a group.
 
+mod printer;
+
 use super::BootstrapArgs;
 use crate::{
     committer::OffsetCommitter,
     logging::announce,
-    output::{BROKEN_PIPE, CliError, OutputFormat, stdout_error},
+    output::{BROKEN_PIPE, CliError, OutputFormat},
+    registry_options::RegistryOption,
     session::{Access, Activity, Dependency, PendingWork, Session},
 };
-use administration::records::{self, RecordFilter};
+use administration::records::RecordFilter;
 use client::{
     PartitionName,
     cluster::{ConnectionPurpose, Leader},
@@ -17,13 +20,11 @@ use client::{
     },
 };
 use collections::{SortedMap, SortedSet};
+use printer::RecordPrinter;
 use protocol::ids::{Offset, PartitionIndex, WallMillis};
-use runtime::{
-    task::{self, block_on_real},
-    time,
-};
+use runtime::task::{self, block_on_real};
 use std::{
-    io::{BufWriter, IsTerminal, Write},
+    io::IsTerminal,
     process::ExitCode,
     sync::{
         Arc,
@@ -96,6 +97,11 @@ pub struct ConsumeArgs {
     /// Also print each record's partition, offset, timestamp and headers
     #[arg(long, short)]
     verbose: bool,
+    /// Print and search the stored bytes, instead of decoding Avro, Protobuf and JSON Schema to JSON
+    #[arg(long, conflicts_with = "schema_registry")]
+    raw: bool,
+    #[command(flatten)]
+    registry: RegistryOption,
     /// Output format: `table` prints the values, `json` prints one object per record
     #[arg(long, short, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -256,7 +262,8 @@ impl ConsumeArgs {
         member: &Membership,
         fetching: &Activity,
     ) -> Result<(), CliError> {
-        let (mut remaining, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
+        let (mut remaining, mut printer) =
+            (self.max_records.unwrap_or(u64::MAX), RecordPrinter::new(self, session, None)?);
         let (mut is_member, mut is_served) = (Condition::new(&member.joining), Condition::new(fetching));
         let mut committer = OffsetCommitter::default();
         while remaining > 0 {
@@ -264,11 +271,7 @@ impl ConsumeArgs {
             is_member.set(member.is_assigned.load(Ordering::Relaxed));
             is_served.set(!records.is_empty() || can_fetch(session, consumer));
             let (printed, unprinted) = records.split_at(remaining.min(records.len() as u64) as usize);
-            for record in printed {
-                self.print(record, &mut out).map_err(stdout_error)?;
-                remaining -= 1;
-            }
-            out.flush().map_err(stdout_error)?;
+            remaining -= printer.print(printed, remaining)?;
             committer.commit(consumer, printed, unprinted).await;
         }
         Ok(())
@@ -283,7 +286,8 @@ impl ConsumeArgs {
             consumer.seek(partition, *offset);
         }
         ends.retain(|partition, end| from.get(partition).is_some_and(|from| from < end));
-        let (mut remaining, mut out) = (self.max_records.unwrap_or(u64::MAX), BufWriter::new(std::io::stdout().lock()));
+        let (mut remaining, mut printer) =
+            (self.max_records.unwrap_or(u64::MAX), RecordPrinter::new(self, session, filter)?);
         let fetching = Activity::default();
         let work = async {
             let mut is_served = Condition::new(&fetching);
@@ -301,20 +305,13 @@ impl ConsumeArgs {
                             || record.timestamp >= time && started.insert(record.partition)
                     });
                 }
-                if let Some(filter) = filter {
-                    records.retain(|it| filter.matches(it.key.as_deref(), it.value.as_deref(), &it.headers));
-                }
-                for record in records.iter().take(usize::try_from(remaining).unwrap_or(usize::MAX)) {
-                    self.print(record, &mut out).map_err(stdout_error)?;
-                    remaining -= 1;
-                }
-                out.flush().map_err(stdout_error)?;
+                remaining -= printer.print(&records, remaining)?;
                 // The position also moves past transaction markers, aborted records and emptied batches.
                 ends.retain(|partition, end| {
                     consumer.position(partition).is_none_or(|position| position.offset < *end)
                 });
             }
-            Ok(())
+            printer.finish()
         };
         session.watch_stream(&self.dependency(), &fetching, work).await
     }
@@ -352,25 +349,5 @@ impl ConsumeArgs {
             eprintln!("gregor: only new records are printed: add --from-beginning for those that {topic} already has");
         }
         Ok((from, ends))
-    }
-
-    fn print(&self, record: &ConsumerRecord, out: &mut impl Write) -> std::io::Result<()> {
-        let text = |bytes: &bytes::Bytes| String::from_utf8_lossy(bytes).into_owned();
-        if self.output == OutputFormat::Json {
-            return records::write_json(record, out);
-        }
-        if self.verbose {
-            let ConsumerRecord { topic, partition, offset, timestamp, .. } = record;
-            write!(out, "{topic}/{partition}@{offset} {} ", time::format_wall(timestamp.0))?;
-            for header in &record.headers {
-                write!(out, "[{}={}] ", header.key, header.value.as_ref().map(text).unwrap_or_default())?;
-            }
-        }
-        if let Some(separator) = &self.key_separator {
-            out.write_all(record.key.as_deref().unwrap_or_default())?;
-            out.write_all(separator.as_bytes())?;
-        }
-        out.write_all(record.value.as_deref().unwrap_or_default())?;
-        out.write_all(b"\n")
     }
 }

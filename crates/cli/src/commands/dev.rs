@@ -42,7 +42,8 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
             stop.clone(),
         )
         .await?;
-        let console = super::console::serve_development("localhost:9092", security.client_file(), stop).await?;
+        let console =
+            super::console::serve_development("localhost:9092", security.client_file(), &registry, stop).await?;
         println!("  console  {console}");
         println!("  schemas  {}={registry}", registry::URL_VARIABLE);
         println!("  data     ./{folder}   stop  Ctrl-C");

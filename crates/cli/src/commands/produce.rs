@@ -7,13 +7,17 @@ use crate::{
     deliveries::DeliveryReporter,
     logging::announce,
     output::CliError,
+    properties,
+    registry_options::RegistryOption,
     session::{Access, Activity, Dependency, PendingWork, Session},
 };
+use administration::schema_registry::{RecordPart, SchemaChoice, SchemaEncoder};
 use client::{
     RecordHeader,
     cluster::{Cluster, ClusterOptions},
     producer::{Acks, Producer, ProducerOptions, ProducerRecord},
 };
+use collections::SortedMap;
 use protocol::ids::PartitionIndex;
 use runtime::{sync::mpsc, task::block_on_real};
 use std::{
@@ -31,8 +35,10 @@ const LINES_AHEAD: usize = 256;
 /// Produce one record per line of standard input
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :\n  echo hello | gregor produce orders -H trace-id=42 -H source=shell\n  gregor produce orders --transactional-id import < orders.txt"
+    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :\n  echo hello | gregor produce orders -H trace-id=42 -H source=shell\n  gregor produce orders --transactional-id import < orders.txt\n  gregor produce orders --value-schema order.avsc < orders.jsonl"
 )]
+#[command(group = clap::ArgGroup::new("schemas").multiple(true))]
+#[command(mut_arg("schema_registry", |option| option.requires("schemas")))]
 pub struct ProduceArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
@@ -53,8 +59,23 @@ pub struct ProduceArgs {
     /// Print the partition and offset of each line once it is acknowledged
     #[arg(long, short)]
     verbose: bool,
+    /// Write each JSON value with this schema: a subject such as orders-value, an id, or an .avsc, .proto or .json
+    /// file, which is registered as TOPIC-value. Add #MESSAGE for another Protobuf message than the first
+    #[arg(long, value_name = "SCHEMA", value_parser = schema, group = "schemas")]
+    value_schema: Option<SchemaChoice>,
+    /// The same for each key; a file is registered as TOPIC-key
+    #[arg(long, value_name = "SCHEMA", value_parser = schema, group = "schemas", requires = "key_separator")]
+    key_schema: Option<SchemaChoice>,
+    #[command(flatten)]
+    registry: RegistryOption,
+    #[arg(skip)]
+    encoders: SortedMap<RecordPart, SchemaEncoder>,
     #[command(flatten)]
     transactional: transactional::TransactionalArgs,
+}
+
+fn schema(name: &str) -> Result<SchemaChoice, String> {
+    SchemaChoice::parse(name, |path| properties::read_text(path.as_ref()).map_err(|error| error.message))
 }
 
 fn header(text: &str) -> Result<RecordHeader, &'static str> {
@@ -72,7 +93,7 @@ struct DeliveryState {
 
 impl ProduceArgs {
     /// Produces the input lines. Stops reading at the first delivery error, and then exits with code 1.
-    pub fn run(self) -> Result<ExitCode, CliError> {
+    pub fn run(mut self) -> Result<ExitCode, CliError> {
         let acks = match self.acks.as_str() {
             "0" => Acks::None,
             "1" => Acks::Leader,
@@ -83,6 +104,7 @@ impl ProduceArgs {
             let session = self.bootstrap.connect().await?;
             let partition = self.partition.map(PartitionIndex);
             session.watch(Dependency::Read(self.topic.clone(), partition), self.check_topic(&session)).await?;
+            self.load_schemas(&session).await?;
             let defaults = ProducerOptions::default();
             let options = ProducerOptions {
                 acks,
@@ -132,7 +154,7 @@ impl ProduceArgs {
                 let Some(line) = lines.recv().await.filter(|_| !state.has_failed.load(Ordering::Relaxed)) else {
                     break;
                 };
-                let (record, pending) = (self.record(&line?)?, state.activity.begin());
+                let (record, pending) = (self.record(number, &line?)?, state.activity.begin());
                 let delivery = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await?;
                 deliveries.push((number, pending), delivery).await;
             }
@@ -144,17 +166,34 @@ impl ProduceArgs {
         sent
     }
 
-    fn record(&self, line: &[u8]) -> Result<ProducerRecord, CliError> {
+    /// Gets the schemas of the keys and of the values from the registry, or registers them.
+    async fn load_schemas(&mut self, session: &Session) -> Result<(), CliError> {
+        for (part, choice) in [(RecordPart::Key, self.key_schema.take()), (RecordPart::Value, self.value_schema.take())]
+        {
+            let Some(choice) = choice else { continue };
+            let (location, subject) = (self.registry.locate(session.target())?, part.subject(&self.topic));
+            let cluster_id = session.cluster_id();
+            let load = move || choice.encoder(&location.client(cluster_id.as_deref())?, &subject);
+            self.encoders.insert(part, runtime::task::blocking(load).await??);
+        }
+        Ok(())
+    }
+
+    fn record(&self, number: u64, line: &[u8]) -> Result<ProducerRecord, CliError> {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
-        let record =
-            |value: &[u8]| ProducerRecord { headers: self.headers.clone(), ..ProducerRecord::value(value.to_vec()) };
+        let encode = |part: RecordPart, text: &[u8]| {
+            let encoded = self.encoders.get(&part).map_or_else(|| Ok(text.to_vec()), |encoder| encoder.encode(text));
+            encoded.map_err(|why| CliError::new(format!("line {number}: the {} {why}", part.name())))
+        };
+        let record = |value: Vec<u8>| ProducerRecord { headers: self.headers.clone(), ..ProducerRecord::value(value) };
         let Some(separator) = self.key_separator.as_deref().map(str::as_bytes) else {
-            return Ok(record(line));
+            return encode(RecordPart::Value, line).map(record);
         };
         let at = line.windows(separator.len().max(1)).position(|window| window == separator);
         let at =
             at.ok_or_else(|| CliError::new(format!("no key separator in line '{}'", String::from_utf8_lossy(line))))?;
-        Ok(record(&line[at + separator.len()..]).with_key(line[..at].to_vec()))
+        let key = encode(RecordPart::Key, &line[..at])?;
+        Ok(record(encode(RecordPart::Value, &line[at + separator.len()..])?).with_key(key))
     }
 
     /// Prints the first delivery error, and with `--verbose` each offset.

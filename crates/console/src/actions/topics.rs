@@ -1,6 +1,6 @@
-//! The actions on a topic: create, configure, grow, empty, delete and produce.
+//! The actions on a topic: create, configure, grow, empty and delete.
 
-use super::{Action, ActionForm, ActionKind, ActionOutcome, TIMEOUT, admin};
+use super::{Action, ActionForm, ActionKind, ActionOutcome, admin};
 use crate::{
     Console,
     pages::{
@@ -10,29 +10,23 @@ use crate::{
     },
     parameters::Parameters,
     shell,
-    snapshot::{ClusterSnapshot, PartitionState, TopicStatus},
+    snapshot::{ClusterSnapshot, TopicStatus},
     traffic,
 };
 use client::{
-    ClientError, Cluster, NewTopic, PartitionIndex, PartitionName, Producer, ProducerOptions, ProducerRecord,
-    RecordHeader,
+    ClientError, NewTopic, PartitionIndex, PartitionName,
     admin::{AlterConfigOp, ConfigResource},
 };
 use collections::SortedMap;
 use futures_util::future::BoxFuture;
 use maud::html;
-use protocol::record_batch::partition_for_key;
 
-/// Room for the largest record that fits into a form. The topic's `max.message.bytes` decides.
-const RECORD_BYTES_MAX: usize = 8 << 20;
-
-pub(super) static KINDS: [ActionKind; 6] = [
+pub(super) static KINDS: [ActionKind; 5] = [
     ActionKind { name: "create-topic", form: create_form, parse: parse_create },
     ActionKind { name: "configure-topic", form: configure_form, parse: parse_configure },
     ActionKind { name: "grow-topic", form: grow_form, parse: parse_grow },
     ActionKind { name: "empty-topic", form: empty_form, parse: parse_empty },
     ActionKind { name: "delete-topic", form: delete_form, parse: parse_delete },
-    ActionKind { name: "produce", form: produce_form, parse: parse_produce },
 ];
 
 /// Fails with the error of a call, or else with that of its first item.
@@ -43,7 +37,7 @@ fn check<K, T>(results: Result<SortedMap<K, Result<T, ClientError>>, ClientError
 }
 
 /// Parses lines of the form `KEY=VALUE`.
-fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
+pub(super) fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     let pair = |line: &str| {
         let split = line.split_once('=').filter(|(key, _)| !key.trim().is_empty());
         let (key, value) = split.ok_or_else(|| format!("invalid line '{line}': write KEY=VALUE"))?;
@@ -52,7 +46,7 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     text.lines().filter(|line| !line.trim().is_empty()).map(pair).collect()
 }
 
-fn command(console: &Console, subcommand: &str, name: &str, options: &[String]) -> String {
+pub(super) fn command(console: &Console, subcommand: &str, name: &str, options: &[String]) -> String {
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
     shell::command(subcommand, name, &options, &console.options.command_arguments)
 }
@@ -277,108 +271,5 @@ impl Action for Delete {
 
     fn shows_in(&self, cluster: &ClusterSnapshot) -> bool {
         cluster.topic(&self.0).is_err()
-    }
-}
-
-struct Produce {
-    topic: String,
-    partition: Option<PartitionIndex>,
-    key: Option<String>,
-    value: String,
-    headers: Vec<(String, String)>,
-}
-
-fn produce_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
-    let last = cluster.topic(given.text("topic"))?.partitions.len().saturating_sub(1);
-    let body = html! {
-        div.pair {
-            (field("Key", html! { input name="key" autocomplete="off" spellcheck="false" placeholder="None"; }))
-            (field("Partition", html! {
-                input name="partition" type="number" min="0" max=(last) placeholder="By key";
-            }))
-        }
-        (field("Value", html! { textarea name="value" rows="5" spellcheck="false" autofocus {} }))
-        (field("Headers, one KEY=VALUE in each line", html! { textarea name="headers" rows="2" spellcheck="false" {} }))
-    };
-    Ok(ActionForm::new(format!("Produce a record to {}", given.text("topic")), "Produce", body))
-}
-
-/// Returns the partition to ask for, or why the record could only time out. Without a key or a partition, it avoids the
-/// partitions that accept no writes.
-fn choose_partition(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Option<PartitionIndex>, String> {
-    let (name, topic) = (given.text("topic"), cluster.topic(given.text("topic"))?);
-    let (asked, count) = (given.number::<u16>("partition")?.map(usize::from), topic.partitions.len());
-    let accepts = |index: &usize| topic.partitions[*index].state(topic.min_isr) < PartitionState::BelowMinIsr;
-    let index = match asked {
-        Some(index) if index >= count => {
-            return Err(format!("the topic has no partition {index}: write a number below {count}"));
-        }
-        Some(index) => index,
-        None if topic.state < PartitionState::BelowMinIsr => return Ok(None),
-        None if given.has("key") => partition_for_key(given.text("key").as_bytes(), count as i32).0 as usize,
-        None => (0..count).find(accepts).unwrap_or(0),
-    };
-    if !accepts(&index) {
-        return Err(format!(
-            "{name}-{index} accepts no writes with acks=all: {}",
-            cluster.reason(name, &topic.partitions[index])
-        ));
-    }
-    Ok(Some(PartitionIndex(index as i32)))
-}
-
-fn parse_produce(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
-    Ok(Box::new(Produce {
-        topic: given.text("topic").into(),
-        partition: choose_partition(cluster, given)?,
-        key: given.has("key").then(|| given.text("key").into()),
-        value: given.text("value").into(),
-        headers: pairs(given.text("headers"))?,
-    }))
-}
-
-impl Action for Produce {
-    fn command(&self, console: &Console) -> String {
-        /// A longer value is left to a file.
-        const SHOWN_BYTES_MAX: usize = 1_000;
-        let mut options = Vec::from_iter(self.partition.map(|index| format!("--partition={index}")));
-        options.extend(self.headers.iter().map(|(key, value)| format!("--header={key}={value}")));
-        let mut line = self.value.clone();
-        if let Some(key) = &self.key {
-            let separator = [":", "|", "\t"].into_iter().find(|it| !key.contains(it)).unwrap_or("\u{1f}");
-            options.push(format!("--key-separator={separator}"));
-            line = format!("{key}{separator}{line}");
-        }
-        let produce = command(console, "produce", &self.topic, &options);
-        match (line.len() > SHOWN_BYTES_MAX, line.contains('\n')) {
-            (true, _) => format!("{produce} < FILE"),
-            (false, true) => format!(
-                "printf '%s\\n' {} | {produce} # without the line breaks",
-                shell::quote(&line.replace('\n', " "))
-            ),
-            (false, false) => format!("printf '%s\\n' {} | {produce}", shell::quote(&line)),
-        }
-    }
-
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
-        let header =
-            |(key, value): &(String, String)| RecordHeader { key: key.clone(), value: Some(value.clone().into()) };
-        let (key, headers) = (self.key.clone().map(Into::into), self.headers.iter().map(header).collect());
-        let record = ProducerRecord { key, headers, ..ProducerRecord::value(self.value.clone()) };
-        Box::pin(async {
-            let (request_bytes, delivery_timeout, block_max) = (RECORD_BYTES_MAX, TIMEOUT, TIMEOUT);
-            let options = ProducerOptions {
-                request_bytes,
-                delivery_timeout,
-                block_max,
-                request_timeout: TIMEOUT / 2,
-                ..Default::default()
-            };
-            let producer = Producer::new(Cluster::new(console.monitor.client_options()), options);
-            let written =
-                producer.send(&self.topic, self.partition, record).await.map_err(|error| error.to_string())?;
-            let offset = written.offset.map(|offset| format!(" at offset {offset}")).unwrap_or_default();
-            Ok(format!("Produced a record to {}-{}{offset}.", self.topic, written.partition).into())
-        })
     }
 }

@@ -105,6 +105,7 @@ fn form(visit: &Visit) -> Markup {
                     input type="checkbox" name="ignore-case" checked[given.has("ignore-case")]; "Ignore case"
                 }
                 label.check { input type="checkbox" name="regex" checked[given.has("regex")]; "Regex" }
+                label.check { input type="checkbox" name="raw" checked[given.has("raw")]; "Ignore schemas" }
                 button.primary type="submit" { "Show" }
             }
         }
@@ -161,7 +162,7 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
                 }
             }
             p.note { "Records of open and aborted transactions are marked. An export has them without a mark." }
-            @if let Some(text) = query.command(given, &visit.console.options.command_arguments) {
+            @if let Some(text) = query.command(given, &visit.console.options) {
                 (widgets::command(&text))
             }
         }
@@ -218,10 +219,9 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     let mut is_first = true;
     loop {
         let next = scan.next().await;
+        let summarize = |record: &_| record::summary(&scan.decoder.decode(record), query, scan.is_transactional).0;
         if let Some((cursor, batch)) = next.as_ref().filter(|(_, batch)| !batch.is_empty())
-            && ranking.offer(*cursor, scan.round, batch, |record| {
-                record::summary(record, query.filter.as_ref(), scan.is_transactional).0
-            })
+            && ranking.offer(*cursor, scan.round, batch, summarize)
         {
             scan.satisfy(*cursor);
         }

@@ -3,13 +3,17 @@
 use super::{
     Visit,
     format::{self, number},
-    widgets::{self, table},
+    schemas::{format_name, schema_url},
+    widgets::{self, Tone, badge, table},
 };
 use crate::{
     parameters::url,
     search::{Scan, ScanStart, SearchQuery, isolated},
 };
-use administration::records::RecordFilter;
+use administration::{
+    records::RecordFilter,
+    schema_registry::{DecodedRecord, Decoding, RecordPart},
+};
 use axum::{
     http::{StatusCode, header},
     response::{Html, IntoResponse, Response},
@@ -30,22 +34,29 @@ const HEADERS_MAX: usize = 100;
 const INDENT_MAX: usize = 12;
 
 /// Returns the record's line, which opens to its details.
-pub(super) fn summary(record: &ConsumerRecord, filter: Option<&RecordFilter>, is_transactional: bool) -> Markup {
+pub(super) fn summary(decoded: &DecodedRecord<'_>, query: &SearchQuery, is_transactional: bool) -> Markup {
+    let record = decoded.stored;
     let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
     let address = url("/record", &[("topic", &record.topic), ("partition", &partition), ("offset", &offset)]);
+    let part = |part| {
+        html! {
+            @if let Decoding::Failed(_) = decoded.part(part).1 { (badge(Tone::Warning, "Not decoded")) " " }
+            (excerpt(decoded.shown(part).as_ref(), query.filter.as_ref()))
+        }
+    };
     html! {
         details.record {
             summary {
                 span.time { (timestamp(record)) }
                 span.place { (record.topic) "-" (partition) }
                 span.offset.number { (offset) }
-                span.key { (excerpt(record.key.as_ref(), filter)) }
+                span.key { (part(RecordPart::Key)) }
                 span.value {
                     @if is_transactional { (super::outcomes::mark(record)) }
-                    (excerpt(record.value.as_ref(), filter))
+                    (part(RecordPart::Value))
                 }
             }
-            div.record-details data-load=(address) { "Loading…" }
+            div.record-details data-load={ (address) @if query.is_raw { "&raw=on" } } { "Loading…" }
         }
     }
 }
@@ -87,8 +98,11 @@ fn excerpt(part: Option<&Bytes>, filter: Option<&RecordFilter>) -> Markup {
     }
 }
 
-/// Reads the record that the query names.
-async fn find(visit: &Visit) -> Result<ConsumerRecord, String> {
+/// Reads the record that the query names, and returns what `present` makes of it.
+async fn find<T: Send + 'static>(
+    visit: &Visit,
+    present: impl FnOnce(&DecodedRecord<'_>) -> T + Send + 'static,
+) -> Result<T, String> {
     let offset =
         visit.given.number::<i64>("offset")?.filter(|_| visit.given.has("topic") && visit.given.has("partition"));
     let offset = Offset(offset.ok_or("name a topic, a partition and an offset")?);
@@ -100,12 +114,14 @@ async fn find(visit: &Visit) -> Result<ConsumerRecord, String> {
     let (reading, monitor) = (visit.console.reading.clone().lock_owned().await, visit.console.monitor.clone());
     let read = async move {
         let _reading = reading;
-        first_record(Box::pin(Scan::open(monitor, &query)).await, offset).await
+        let mut scan = Box::pin(Scan::open(monitor, &query)).await;
+        let record = first_record(&mut scan, offset).await?;
+        Ok(present(&scan.decoder.decode(&record)))
     };
     isolated(Box::pin(read)).await.map_err(|error| error.to_string())?
 }
 
-async fn first_record(mut scan: Scan, offset: Offset) -> Result<ConsumerRecord, String> {
+async fn first_record(scan: &mut Scan, offset: Offset) -> Result<ConsumerRecord, String> {
     let mut first = None;
     while first.is_none()
         && let Some((_, batch)) = scan.next().await
@@ -117,10 +133,12 @@ async fn first_record(mut scan: Scan, offset: Offset) -> Result<ConsumerRecord, 
 }
 
 pub(crate) async fn details(visit: Visit) -> Html<String> {
-    let record = match find(&visit).await {
-        Ok(record) => record,
-        Err(reason) => return Html(widgets::error(&reason).0),
-    };
+    let download = visit.given.url("/record/value", &[("raw", "on")]);
+    Html(find(&visit, |record| describe(record, download)).await.unwrap_or_else(|reason| widgets::error(&reason)).0)
+}
+
+fn describe(decoded: &DecodedRecord<'_>, download: String) -> Markup {
+    let record = decoded.stored;
     let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
     let link = url(
         "/messages",
@@ -131,21 +149,20 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
             tr { td.name { code { (header_key(&header.key)) } } td.name { code { (header_value(header.value.as_ref())) } } }
         }
     };
-    let markup = html! {
+    html! {
         p.note {
             a href=(link) { (record.topic) "-" (partition) " at offset " (offset) }
             @if record.timestamp_type == TimestampType::CreateTime { " · created " } @else { " · appended " }
             (timestamp(&record))
             " · leader epoch " (record.leader_epoch)
         }
-        (viewer("Key", record.key.as_ref(), None))
-        (viewer("Value", record.value.as_ref(), Some(visit.given.url("/record/value", &[]))))
+        (viewer("Key", decoded.part(RecordPart::Key), None))
+        (viewer("Value", decoded.part(RecordPart::Value), Some(download)))
         @if !record.headers.is_empty() {
             (table("Headers", html! { th { "Header" } th { "Value" } }, headers))
             (widgets::omitted(record.headers.len(), HEADERS_MAX, "header"))
         }
-    };
-    Html(markup.0)
+    }
 }
 
 fn header_value(value: Option<&Bytes>) -> Markup {
@@ -166,14 +183,14 @@ pub(crate) async fn value(visit: Visit) -> Response {
         (header::CONTENT_TYPE, "application/octet-stream"),
         (header::CONTENT_DISPOSITION, "attachment; filename=\"value.bin\""),
     ];
-    match find(&visit).await {
-        Ok(record) => (headers, record.value.unwrap_or_default()).into_response(),
+    match find(&visit, |record| record.stored.value.clone()).await {
+        Ok(value) => (headers, value.unwrap_or_default()).into_response(),
         Err(reason) => (StatusCode::NOT_FOUND, reason).into_response(),
     }
 }
 
 /// Shows a key or a value in each of the views that it has, starting with the most readable one.
-fn viewer(title: &str, part: Option<&Bytes>, download: Option<String>) -> Markup {
+fn viewer(title: &str, (part, decoding): (Option<&Bytes>, &Decoding), download: Option<String>) -> Markup {
     let Some(bytes) = part.filter(|bytes| !bytes.is_empty()) else {
         return html! {
             div.viewer {
@@ -182,11 +199,17 @@ fn viewer(title: &str, part: Option<&Bytes>, download: Option<String>) -> Markup
         };
     };
     let shown = &bytes[..bytes.len().min(TEXT_BYTES_MAX)];
-    let mut views =
-        vec![("Text", String::from_utf8_lossy(shown).into_owned(), TEXT_BYTES_MAX), ("Hex", hex(bytes), HEX_BYTES_MAX)];
-    let is_readable = is_text(shown);
-    if let Some(json) = indent_json(shown) {
-        views.insert(0, ("JSON", json, TEXT_BYTES_MAX));
+    let mut views = vec![
+        ("Text", String::from_utf8_lossy(shown).into_owned(), bytes.len() - shown.len()),
+        ("Hex", hex(bytes), bytes.len().saturating_sub(HEX_BYTES_MAX)),
+    ];
+    let is_readable = is_text(shown) || matches!(decoding, Decoding::Json { .. });
+    if let Decoding::Json { value, .. } = decoding {
+        let json = value.to_string().into_bytes();
+        let (head, rest) = json.split_at(json.len().min(TEXT_BYTES_MAX));
+        views[0] = ("JSON", indent_json(head).unwrap_or_else(|| String::from_utf8_lossy(head).into()), rest.len());
+    } else if let Some(json) = indent_json(shown) {
+        views.insert(0, ("JSON", json, bytes.len() - shown.len()));
     }
     let first = if is_readable { views[0].0 } else { "Hex" };
     html! {
@@ -194,6 +217,9 @@ fn viewer(title: &str, part: Option<&Bytes>, download: Option<String>) -> Markup
             div.viewer-bar {
                 b { (title) }
                 span.muted { (format::bytes(bytes.len() as u64)) @if !is_readable { ", binary" } }
+                @if let Decoding::Json { id, format, .. } = decoding {
+                    a href=(schema_url(*id)) { (format_name(*format)) ", id " (id) }
+                }
                 div.segments {
                     @for (name, ..) in &views {
                         button.small type="button" data-view=(name) aria-pressed=(*name == first) { (name) }
@@ -201,10 +227,11 @@ fn viewer(title: &str, part: Option<&Bytes>, download: Option<String>) -> Markup
                 }
                 @if let Some(address) = download { a.button.small href=(address) download { "Download" } }
             }
-            @for (name, text, limit) in &views {
+            @if let Decoding::Failed(why) = decoding { (widgets::error(&format!("not decoded: {why}"))) }
+            @for (name, text, omitted) in &views {
                 pre data-pane=(name) hidden[*name != first] tabindex="0" {
                     (text)
-                    @if bytes.len() > *limit { i { "\nAnd " (number(bytes.len() - limit)) " more bytes." } }
+                    @if *omitted > 0 { i { "\nAnd " (number(*omitted)) " more bytes." } }
                 }
             }
         }
@@ -223,7 +250,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// Indents a JSON object or array. It copies the tokens, because parsing would round numbers and drop repeated keys.
-fn indent_json(bytes: &[u8]) -> Option<String> {
+pub(super) fn indent_json(bytes: &[u8]) -> Option<String> {
     let text = str::from_utf8(bytes).ok()?.trim();
     if !text.starts_with(['{', '[']) || serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
         return None;

@@ -1,5 +1,6 @@
 //! Pure. What a search could not read, with one line for each reason.
 
+use administration::schema_registry::UndecodedRecords;
 use client::PartitionName;
 use collections::{SortedMap, SortedSet};
 
@@ -12,6 +13,7 @@ const EXAMPLES_MAX: usize = 3;
 pub(crate) struct ScanNotices {
     partitions: SortedMap<String, SortedSet<PartitionName>>,
     is_incomplete: bool,
+    pub(super) undecoded: UndecodedRecords,
 }
 
 impl ScanNotices {
@@ -24,7 +26,7 @@ impl ScanNotices {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.partitions.is_empty()
+        self.lines().next().is_none()
     }
 
     pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
@@ -34,6 +36,11 @@ impl ScanNotices {
             let more = if others > 0 { format!(" and {others} more") } else { String::new() };
             format!("{}{more}: {reason}", names.join(", "))
         };
-        self.partitions.iter().map(line).chain(self.is_incomplete.then(|| "Further errors are not shown.".to_owned()))
+        let undecoded = self.undecoded.notice().map(|notice| format!("The search is incomplete: {notice}."));
+        self.partitions
+            .iter()
+            .map(line)
+            .chain(undecoded)
+            .chain(self.is_incomplete.then(|| "Further errors are not shown.".to_owned()))
     }
 }

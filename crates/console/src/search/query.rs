@@ -1,6 +1,6 @@
 //! What the form of the Messages page asks for.
 
-use crate::{parameters::Parameters, shell, snapshot::ClusterSnapshot};
+use crate::{ConsoleOptions, parameters::Parameters, shell, snapshot::ClusterSnapshot};
 use administration::{records::RecordFilter, times};
 use client::{Offset, PartitionIndex, PartitionName, WallMillis};
 
@@ -48,6 +48,8 @@ pub(crate) struct SearchQuery {
     pub(crate) partitions: Vec<PartitionName>,
     pub(crate) start: ScanStart,
     pub(crate) filter: Option<RecordFilter>,
+    /// Whether records with a schema stay as they are stored.
+    pub(crate) is_raw: bool,
     /// The number of records to show.
     pub(crate) limit: usize,
 }
@@ -77,11 +79,11 @@ impl SearchQuery {
             .has("text")
             .then(|| RecordFilter::new(given.text("text"), given.has("regex"), given.has("ignore-case")));
         let limit = given.number("limit")?.unwrap_or(LIMITS[0]).clamp(1, LIMITS[LIMITS.len() - 1]);
-        Ok(Self { scope, partitions, start, filter: filter.transpose()?, limit })
+        Ok(Self { scope, partitions, start, filter: filter.transpose()?, is_raw: given.has("raw"), limit })
     }
 
     /// Returns the command that prints the same records, from oldest to newest. It reads only one topic.
-    pub(crate) fn command(&self, given: &Parameters, connection: &[String]) -> Option<String> {
+    pub(crate) fn command(&self, given: &Parameters, console: &ConsoleOptions) -> Option<String> {
         let mut options: Vec<String> = given
             .has("partition")
             .then(|| format!("--partition={}", given.text("partition").trim()))
@@ -99,10 +101,11 @@ impl SearchQuery {
             options.extend(["--grep".to_owned(), given.text("text").to_owned()]);
             options.extend(["regex", "ignore-case"].into_iter().filter(|it| given.has(it)).map(|it| format!("--{it}")));
         }
+        options.extend(if self.is_raw { Some("--raw".to_owned()) } else { console.registry_argument() });
         let options: Vec<&str> = options.iter().map(String::as_str).collect();
         let is_per_partition = self.start == ScanStart::Newest && self.filter.is_none() && self.partitions.len() > 1;
         let remark = if is_per_partition { format!(" # {} of each partition", self.limit) } else { String::new() };
         let topic = Some(&self.scope.topic).filter(|topic| !topic.is_empty())?;
-        Some(shell::command("consume", topic, &options, connection) + &remark)
+        Some(shell::command("consume", topic, &options, &console.command_arguments) + &remark)
     }
 }

@@ -32,7 +32,7 @@ impl<T> Ranking<T> {
         cursor: usize,
         round: usize,
         batch: &[ConsumerRecord],
-        summarize: impl Fn(&ConsumerRecord) -> T,
+        mut summarize: impl FnMut(&ConsumerRecord) -> T,
     ) -> bool {
         let is_descending = matches!(self.start, ScanStart::Newest | ScanStart::Live);
         let mut has_rejected = false;

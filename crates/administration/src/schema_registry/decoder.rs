@@ -1,0 +1,233 @@
+//! Reads keys and values with a schema as JSON, and accounts for those that cannot be read.
+
+use super::{RecordPart, RegistryClient, RegistryError, RegistryLocation};
+use crate::records::RecordFilter;
+use client::{Bytes, ConsumerRecord};
+use collections::SortedMap;
+use protocol::{record_batch::RecordView, wording::counted};
+use runtime::time::{self, Instant};
+use schemas::{Format, Schema};
+use serde_json::Value;
+use std::time::Duration;
+
+/// The cache is emptied once its schemas' texts exceed this. Each entry, also a failure, counts at least the minimum.
+const CACHE_BYTES_MAX: usize = 8 << 20;
+const ENTRY_BYTES_MIN: usize = 1 << 10;
+/// After a failure, the registry is not asked for this long, plus a multiple of the time that the failure took.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const RETRY_FACTOR: u32 = 10;
+const PARTS: [RecordPart; 2] = [RecordPart::Key, RecordPart::Value];
+
+/// What a key or a value has turned out to be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decoding {
+    /// It is null or names no schema, or the user wants its bytes.
+    Plain,
+    /// It matches its schema.
+    Json {
+        /// The schema's id.
+        id: i32,
+        /// The schema's format.
+        format: Format,
+        /// The contents.
+        value: Value,
+    },
+    /// It names a schema, but cannot be decoded, for this reason.
+    Failed(String),
+}
+
+/// A record with its key and its value decoded.
+pub struct DecodedRecord<'a> {
+    /// The record as it is stored.
+    pub stored: &'a ConsumerRecord,
+    key: Decoding,
+    value: Decoding,
+}
+
+impl DecodedRecord<'_> {
+    /// Returns the stored bytes of a part, and their meaning.
+    pub fn part(&self, part: RecordPart) -> (Option<&Bytes>, &Decoding) {
+        match part {
+            RecordPart::Key => (self.stored.key.as_ref(), &self.key),
+            RecordPart::Value => (self.stored.value.as_ref(), &self.value),
+        }
+    }
+
+    /// Returns what is shown and searched of a part: its JSON in one line, or else its bytes.
+    pub fn shown(&self, part: RecordPart) -> Option<Bytes> {
+        match self.part(part) {
+            (_, Decoding::Json { value, .. }) => Some(value.to_string().into()),
+            (bytes, Decoding::Plain | Decoding::Failed(_)) => bytes.cloned(),
+        }
+    }
+
+    /// Says which part cannot be decoded, and why.
+    pub fn failure(&self) -> Option<String> {
+        let ConsumerRecord { topic, partition, offset, .. } = self.stored;
+        PARTS.into_iter().find_map(|part| match self.part(part).1 {
+            Decoding::Failed(why) => {
+                Some(format!("the {} at offset {offset} of {topic}-{partition}: {why}", part.name()))
+            }
+            Decoding::Plain | Decoding::Json { .. } => None,
+        })
+    }
+
+    /// Returns whether the record is known to match. If that cannot be decided, it is counted in `undecoded`.
+    pub fn matches(&self, filter: &RecordFilter, undecoded: &mut UndecodedRecords) -> bool {
+        let [key, value] = PARTS.map(|part| self.shown(part));
+        let matches = filter.matches(key.as_deref(), value.as_deref(), &self.stored.headers);
+        if !matches && let Some(failure) = self.failure() {
+            undecoded.count += 1;
+            undecoded.first.get_or_insert(failure);
+        }
+        matches
+    }
+}
+
+/// The records that a search has left out, although they might match if they could be decoded.
+#[derive(Debug, Default)]
+pub struct UndecodedRecords {
+    count: usize,
+    first: Option<String>,
+}
+
+impl UndecodedRecords {
+    /// Returns one line about them, if there are any.
+    pub fn notice(&self) -> Option<String> {
+        let (first, records) = (self.first.as_ref()?, counted(self.count, "record"));
+        Some(format!("{records} could not be decoded, starting with {first}"))
+    }
+}
+
+/// Returns whether a text that is not in a record's bytes could be in the decoded record.
+pub fn may_have_schema(record: &RecordView<'_>) -> bool {
+    [record.key, record.value].into_iter().flatten().any(|bytes| Decoding::schema_id(bytes).is_some())
+        || record.headers().any(|(name, _)| PARTS.iter().any(|part| part.id_header().as_bytes() == name))
+}
+
+impl Decoding {
+    /// Returns the id of the schema that a key or a value names. Ids start at 1, so a small number from Kafka's
+    /// `LongSerializer` names none.
+    pub fn schema_id(bytes: &[u8]) -> Option<i32> {
+        schemas::schema_id(bytes).filter(|id| *id > 0)
+    }
+
+    /// Decodes one part of a record with these headers. `schema_of` is asked only if the part names a schema.
+    pub fn of(
+        (part, bytes): (RecordPart, Option<&[u8]>),
+        headers: &[client::RecordHeader],
+        schema_of: impl FnOnce(i32) -> Result<Schema, String>,
+    ) -> Self {
+        let Some(bytes) = bytes else { return Self::Plain };
+        if headers.iter().any(|header| header.key == part.id_header()) {
+            return Self::Failed(format!(
+                "the header {} names its schema, which gregor cannot follow",
+                part.id_header()
+            ));
+        }
+        let Some(id) = Self::schema_id(bytes) else { return Self::Plain };
+        let decoded = schema_of(id).and_then(|schema| {
+            let value = schema.decode(bytes).map_err(|error| format!("it does not match schema {id}: {error}"))?;
+            Ok(Self::Json { id, format: schema.format(), value })
+        });
+        decoded.unwrap_or_else(Self::Failed)
+    }
+}
+
+/// A failure, and the time until which it is not tried again.
+type Setback = (String, Instant);
+
+/// Decodes the records of one search or consumer. It asks the registry only once a record names a schema.
+pub struct RecordDecoder {
+    /// `None` if records stay as they are.
+    location: Option<RegistryLocation>,
+    cluster_id: Option<String>,
+    registry: Option<RegistryClient>,
+    outage: Option<Setback>,
+    cache: SortedMap<i32, Result<Schema, Setback>>,
+    cache_bytes: usize,
+}
+
+impl RecordDecoder {
+    /// Creates a decoder for the Kafka cluster with this id. Without a location, it leaves every record as it is.
+    pub fn new(location: Option<RegistryLocation>, cluster_id: Option<String>) -> Self {
+        Self { location, cluster_id, registry: None, outage: None, cache: SortedMap::new(), cache_bytes: 0 }
+    }
+
+    /// Decodes the key and the value. Blocks while it fetches a schema.
+    pub fn decode<'a>(&mut self, stored: &'a ConsumerRecord) -> DecodedRecord<'a> {
+        let mut decode = |part, bytes: &Option<Bytes>| match self.location {
+            Some(_) => Decoding::of((part, bytes.as_deref()), &stored.headers, |id| self.schema(id)),
+            None => Decoding::Plain,
+        };
+        DecodedRecord {
+            stored,
+            key: decode(RecordPart::Key, &stored.key),
+            value: decode(RecordPart::Value, &stored.value),
+        }
+    }
+
+    fn schema(&mut self, id: i32) -> Result<Schema, String> {
+        match (self.cache.get(&id), &self.outage) {
+            (Some(Ok(schema)), _) => return Ok(schema.clone()),
+            (Some(Err((why, until))), _) | (_, Some((why, until))) if time::now() < *until => return Err(why.clone()),
+            _ => {}
+        }
+        let (started_at, fetched) = (time::now(), self.fetch(id));
+        let until = time::now() + RETRY_PAUSE + RETRY_FACTOR * started_at.elapsed();
+        if let Err(RegistryError::Unavailable(why)) = &fetched {
+            // A local registry may come back at another port.
+            (self.outage, self.registry) = (Some((why.clone(), until)), None);
+        }
+        if self.cache_bytes > CACHE_BYTES_MAX {
+            (self.cache, self.cache_bytes) = (SortedMap::new(), 0);
+        }
+        self.cache_bytes += fetched.as_ref().map_or(0, |(_, bytes)| *bytes).max(ENTRY_BYTES_MIN);
+        let result = fetched.map(|(schema, _)| schema).map_err(String::from);
+        self.cache.insert(id, result.clone().map_err(|why| (why, until)));
+        result
+    }
+
+    fn fetch(&mut self, id: i32) -> Result<(Schema, usize), RegistryError> {
+        let location = self.location.as_ref().unwrap_or(&RegistryLocation::Unknown);
+        let registry = self.registry.take().map_or_else(|| location.client(self.cluster_id.as_deref()), Ok)?;
+        let registry = self.registry.insert(registry);
+        registry.resolve(&registry.by_id(id)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use client::{Offset, PartitionIndex, TimestampType, TopicId, WallMillis};
+    use protocol::ids::LeaderEpoch;
+
+    fn record(value: &'static [u8]) -> ConsumerRecord {
+        ConsumerRecord {
+            topic: "orders".into(),
+            topic_id: TopicId::ZERO,
+            partition: PartitionIndex(0),
+            offset: Offset(5),
+            leader_epoch: LeaderEpoch(0),
+            timestamp: WallMillis(0),
+            timestamp_type: TimestampType::CreateTime,
+            key: Some(9_i64.to_be_bytes().to_vec().into()),
+            value: Some(value.into()),
+            headers: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn search_finds_decoded_number_and_counts_each_record_that_it_cannot_decide() {
+        let mut decoder = RecordDecoder::new(Some(RegistryLocation::Unknown), None);
+        decoder.cache.insert(1, Ok(Schema::parse(Format::Avro, r#""int""#, &[]).unwrap()));
+        let (filter, mut undecoded) = (RecordFilter::new("64", false, false).unwrap(), UndecodedRecords::default());
+        let mut matches = |value| (decoder.decode(&record(value)).matches(&filter, &mut undecoded), undecoded.count);
+        assert_eq!(matches(b"\0\0\0\0\x01\x80\x01"), (true, 0));
+        assert_eq!(matches(b"\0\0\0\0\x01\x02"), (false, 0));
+        assert_eq!(matches(b"\0\0\0\0\x0264"), (true, 0));
+        assert_eq!(matches(b"\0\0\0\0\x02\x80\x01"), (false, 1));
+        assert_eq!(matches(b"\0\0\0\0\x01\x80"), (false, 2));
+        assert!(undecoded.notice().unwrap().contains("the value at offset 5 of orders-0: no schema registry is known"));
+    }
+}
