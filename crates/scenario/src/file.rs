@@ -139,6 +139,11 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
             let lines = sample_lines(&samples, (context.read)(&samples));
             workload.values.extend(lines.map_err(|message| loader.error(&origin, message))?);
         }
+        for (key, schema) in [("key_schema", &mut workload.key_schema), ("value_schema", &mut workload.value_schema)] {
+            let origin = Origin::Scenario(vec!["workload".into(), index.to_string(), key.into()]);
+            let read = schema.take().map(|file| file.inline(|path| (context.read)(&(context.resolve)(path))));
+            *schema = read.transpose().map_err(|message| loader.error(&origin, message))?;
+        }
     }
     let matrix = std::mem::take(&mut scenario.matrix);
     let combinations: Vec<_> = matrix.combinations().iter().map(|values| assignments(values)).collect();

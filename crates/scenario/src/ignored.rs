@@ -323,7 +323,7 @@ impl Workload {
             ["transactions", "offsets_percent" | "shares_id"] => is(&[Transact]),
             ["transactions", _] => self.is_transactional(),
             ["value" | "values" | "samples" | "id_field"] => is_input,
-            ["key_field" | "lockstep"] => is_input && is(&[Produce]),
+            ["key_field" | "lockstep" | "key_schema" | "value_schema", ..] => is_input && is(&[Produce]),
             ["command" | "output" | "ordered" | "no_retry_duplicates" | "waits_for_timeouts"]
             | ["port" | "tls" | "sasl" | "users" | "start_timeout" | "committed_offsets"]
             | ["setup" | "effects" | "check" | "expected" | "dead_letter", ..] => is(&[Service]),

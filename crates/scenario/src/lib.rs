@@ -48,7 +48,7 @@ pub use matrix::Matrix;
 pub use operation::AdminOperation;
 pub use properties::PropertyMap;
 pub use selector::{ClusterView, NodeSelector, PartitionView};
-pub use service::{EFFECTS, ErrorClaim, OutputCounts, json_pointer};
+pub use service::{EFFECTS, ErrorClaim, OutputCounts, SchemaFile, json_pointer};
 pub use step::{Step, StepAction, StepFault};
 pub use time_span::TimeSpan;
 pub use timeline::{ClientSplit, TimelineStep};

@@ -43,6 +43,32 @@ impl OutputCounts {
     }
 }
 
+/// The schema of a service's input. `#MESSAGE` may follow the name of a `.proto` file, for another message than its first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged, deny_unknown_fields, expecting = "write the path of an .avsc, .proto or .json file")]
+pub enum SchemaFile {
+    /// The path of the file.
+    Path(String),
+    /// The file itself, as a run directory has it.
+    Inline {
+        /// The file's name, whose extension gives the format.
+        name: String,
+        /// The file's contents.
+        text: String,
+    },
+}
+
+impl SchemaFile {
+    /// Returns the file itself, which `read` gets by its path.
+    ///
+    /// # Errors
+    /// That of `read`.
+    pub fn inline(self, read: impl FnOnce(&str) -> Result<String, String>) -> Result<Self, String> {
+        let Self::Path(name) = self else { return Ok(self) };
+        Ok(Self::Inline { text: read(name.rsplit_once('#').map_or(&name, |(path, _)| path))?, name })
+    }
+}
+
 /// What an error says about the cluster. Before a service gets an injected error, gregor makes that true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorClaim {
@@ -215,8 +241,20 @@ impl Scenario {
         if workload.describes_input() {
             workload.check_input()?;
         }
+        let has_other_schemas = |other: &Workload| {
+            (other.kind, &other.topic) == (workload.kind, &workload.topic)
+                && (&other.key_schema, &other.value_schema) != (&workload.key_schema, &workload.value_schema)
+        };
         match workload.kind {
             WorkloadKind::Service => self.check_service(workload),
+            WorkloadKind::Produce if self.workloads.iter().any(has_other_schemas) => {
+                fail("topic", "another workload writes this topic with other schemas: give both the same")
+            }
+            WorkloadKind::Produce
+                if workload.key_schema.is_some() && workload.keys.is_none() && workload.key_field.is_none() =>
+            {
+                fail("key_schema", "the records have no keys: write 'keys' or 'key_field'")
+            }
             WorkloadKind::Produce if workload.clients > 1 => fail("clients", "one client writes an input: remove it"),
             WorkloadKind::Produce if !workload.properties.is_empty() => {
                 fail("properties", "a service's input is always written with acks=all: remove the properties")

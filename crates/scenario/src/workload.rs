@@ -1,7 +1,7 @@
 //! Pure. The workloads of a scenario: sets of clients with the same behaviour.
 
 use crate::{
-    ClientOptions, CopiedProperties, Defaults, InvalidValue, OutputCounts, PropertyMap, Scenario, TimeSpan,
+    ClientOptions, CopiedProperties, Defaults, InvalidValue, OutputCounts, PropertyMap, Scenario, SchemaFile, TimeSpan,
     TransactionSpec,
     error::unknown,
     is_default, is_one, one,
@@ -132,13 +132,20 @@ pub struct Workload {
     /// For a service's input: the field of each JSON value that is the record's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_field: Option<String>,
+    /// For a service's input: the schema in which the JSON values are written. It is the path of an `.avsc`, `.proto` or
+    /// `.json` file, relative to the scenario file, or a table with such a `name` and the file's `text`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_schema: Option<SchemaFile>,
+    /// For a service's input: the schema in which the keys are written, in the form of `value_schema`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_schema: Option<SchemaFile>,
     /// For a service's input: whether a few records are sent whenever the service has fetched the previous ones. This
     /// replaces `rate_per_s`, and makes failures repeat more often.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lockstep: bool,
     /// The service's program and its arguments, run in the working directory. It gets `KAFKA_BOOTSTRAP_SERVERS`,
-    /// `GREGOR_INSTANCE` and `GREGOR_RUN_DIR`, and without a `topic` the file `GREGOR_INPUT` with one value in each line.
-    /// `{bootstrap}`, `{instance}` and `{input}` expand in arguments.
+    /// `SCHEMA_REGISTRY_URL`, `GREGOR_INSTANCE` and `GREGOR_RUN_DIR`, and without a `topic` the file `GREGOR_INPUT` with
+    /// one value in each line. `{bootstrap}`, `{registry}`, `{instance}` and `{input}` expand in arguments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
     /// The topics that the service writes. Their committed records are searched for the ids of the input.
@@ -231,6 +238,8 @@ impl Workload {
             samples: None,
             id_field: None,
             key_field: None,
+            value_schema: None,
+            key_schema: None,
             lockstep: false,
             command: Vec::new(),
             output: Vec::new(),

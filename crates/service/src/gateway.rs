@@ -4,7 +4,7 @@
 //! every tick of virtual time, and blocks the thread until the pacer, an ordinary thread, has waited for the same real
 //! time. The events of each tick are all that the simulation learns from outside, so they are enough for a replay.
 
-use crate::obstacle::Obstacle;
+use crate::{obstacle::Obstacle, record_schemas::SchemaEvent};
 use runtime::{
     sync::{mpsc, oneshot},
     task, time,
@@ -79,6 +79,7 @@ pub enum HostEvent {
     /// The run cannot go on, for this reason.
     Failed(String),
     Obstacle(Obstacle),
+    Schema(SchemaEvent),
 }
 
 /// How a process has ended.

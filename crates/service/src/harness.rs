@@ -310,6 +310,7 @@ impl Shared {
                     self.update(|state| state.instances[instance].actions.push_back(InstanceAction::Exited(exit)));
                 }
                 HostEvent::Ran(result) => self.update(|state| state.tool_result = Some(result)),
+                HostEvent::Schema(event) => self.state.lock().journal.schemas.apply(event, &self.scenario),
                 HostEvent::Failed(why) => self.update(|state| state.give_up(why)),
                 HostEvent::Obstacle(obstacle) => self.update(|state| {
                     state.obstacles.meet(obstacle, &state.journal).into_iter().for_each(|why| state.give_up(why));

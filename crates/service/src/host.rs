@@ -10,6 +10,7 @@ mod fixed_port;
 mod login;
 mod output;
 mod processes;
+mod schema_registry;
 mod tls;
 
 use crate::{
@@ -25,7 +26,7 @@ use protocol::frame::{FrameError, FrameReader};
 use proxy::FrameSink;
 use runtime::{
     net::{Listener, ReadHalf, Stream},
-    sync::{Lock, LockRank, mpsc},
+    sync::{Lock, LockRank, ShutdownTrigger, mpsc, shutdown},
     task, time,
 };
 use scenario::Scenario;
@@ -59,6 +60,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(10);
 pub struct Host {
     processes: Arc<Processes>,
     tasks: Vec<task::JoinHandle<()>>,
+    registry: ShutdownTrigger,
 }
 
 /// How a harness reaches its [`Host`].
@@ -111,7 +113,9 @@ impl Host {
         let lines = || input::generate(scenario).concat().into_iter().map(|record| record.value + "\n").collect();
         let authority = sockets.tls.as_ref().map(|tls| tls.authority.as_str());
         let files = (service.topic.is_empty().then(lines), authority);
-        let processes = Arc::new(Processes::new(service, &ports, files, reported)?);
+        let (registry, stop) = shutdown();
+        let registry_url = schema_registry::serve(scenario, &sockets, stop).await?;
+        let processes = Arc::new(Processes::new(service, (&ports, registry_url), files, reported)?);
         match service.port {
             None => tasks.push(task::spawn("port-watch", fixed_port::watch_output(sockets.clone(), processes.clone()))),
             Some(port) => match fixed_port::listen(port, scenario).await {
@@ -124,11 +128,12 @@ impl Host {
             },
         }
         tasks.push(task::spawn("host-commands", execute(commanded, sockets, processes.clone())));
-        Ok((Self { processes, tasks }, HostLink { ports, commands, events }))
+        Ok((Self { processes, tasks, registry }, HostLink { ports, commands, events }))
     }
 
     /// Kills all processes of the run and deletes its directory. Returns what each instance has printed.
     pub async fn close(self) -> Vec<String> {
+        self.registry.request();
         for task in self.tasks {
             task.abort();
             task.await.ok();
@@ -165,6 +170,16 @@ impl Sockets {
     fn report(&self, event: HostEvent) {
         // The run may have ended.
         self.events.send(event).ok();
+    }
+
+    /// Counts bytes that the service has sent. Ends the run, and returns false, if they are too many.
+    fn admit(&self, bytes: usize) -> bool {
+        let has_room = self.request_bytes.fetch_add(bytes, Relaxed) + bytes <= REQUEST_BYTES_MAX;
+        if !has_room {
+            let message = format!("it has sent over {} MiB: give it less to do", REQUEST_BYTES_MAX >> 20);
+            self.report(HostEvent::Failed(message));
+        }
+        has_room
     }
 
     async fn accept(self: Arc<Self>, listener: Listener, instance: usize, broker: i32) {
@@ -211,9 +226,7 @@ impl Sockets {
     async fn read_requests(&self, connection: u64, mut socket: ReadHalf, of_service: bool) -> Option<()> {
         let (reader, mut buffer, mut login) = (FrameReader::new(FRAME_BYTES_MAX), BytesMut::new(), Login::default());
         loop {
-            if self.request_bytes.load(Relaxed) > REQUEST_BYTES_MAX {
-                let message = format!("it has sent over {} MiB: give it less to do", REQUEST_BYTES_MAX >> 20);
-                self.report(HostEvent::Failed(message));
+            if !self.admit(0) {
                 return None;
             }
             let frame = match reader.next(&mut buffer) {

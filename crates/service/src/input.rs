@@ -1,8 +1,8 @@
 //! Pure. The input of a service, and the search for its ids in whatever the service writes.
 //!
-//! No schema is needed: an output belongs to each input whose id occurs in its key, its value or a header, as text
-//! or inside base64.
+//! An output belongs to each input whose id occurs in its key, its value or a header, as text or inside base64.
 
+use crate::record_schemas;
 use collections::SortedSet;
 use protocol::record_batch::{RecordHeader, murmur2, partition_for_key};
 use scenario::{Scenario, Workload, json_pointer};
@@ -37,20 +37,22 @@ pub fn id(number: u32) -> String {
 }
 
 /// Returns the workloads that describe input, with the number of each one's first record.
-fn sources(scenario: &Scenario) -> impl Iterator<Item = (&Workload, u32)> {
+fn sources(scenario: &Scenario) -> impl Iterator<Item = (Workload, u32)> {
     scenario.workloads.iter().filter(|load| load.describes_input()).scan(1, |next, load| {
         let first = *next;
         *next += load.input_records() as u32;
-        Some((load, first))
+        // The host refuses a scenario whose schema gives no value.
+        let value = load.value.clone().or_else(|| record_schemas::default_value(load).ok()?);
+        Some((Workload { value, ..load.clone() }, first))
     })
 }
 
 /// Returns the records of each workload that describes input, in the order in which they are sent.
 pub fn generate(scenario: &Scenario) -> Vec<Vec<InputRecord>> {
-    let of_source = |(load, first): (&Workload, u32)| {
-        let (partitions, count) = (partitions(scenario, load), load.input_records() as u32);
+    let of_source = |(load, first): (Workload, u32)| {
+        let (partitions, count) = (partitions(scenario, &load), load.input_records() as u32);
         let keys = keys(load.keys.unwrap_or(0).min(count), partitions);
-        (0..count).map(|index| record(load, (index, first + index), &keys, partitions)).collect()
+        (0..count).map(|index| record(&load, (index, first + index), &keys, partitions)).collect()
     };
     sources(scenario).map(of_source).collect()
 }
@@ -60,11 +62,11 @@ pub fn generate(scenario: &Scenario) -> Vec<Vec<InputRecord>> {
 pub fn to_abort(scenario: &Scenario, earlier: u32) -> Vec<InputRecord> {
     let mut records = Vec::new();
     for (load, _) in sources(scenario) {
-        let partitions = partitions(scenario, load);
+        let partitions = partitions(scenario, &load);
         let keys = keys(load.keys.unwrap_or(0).min(partitions as u32), partitions);
         for index in 0..partitions as u32 {
             let number = ABORTED_BASE + earlier + records.len() as u32 + 1;
-            records.push(record(load, (index, number), &keys, partitions));
+            records.push(record(&load, (index, number), &keys, partitions));
         }
     }
     records

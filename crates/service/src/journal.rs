@@ -5,6 +5,7 @@
 use crate::{
     gateway::Exit,
     input::{self, InputRecord},
+    record_schemas::{RecordContents, RunSchemas},
 };
 use client::PartitionName;
 use collections::{SortedMap, SortedSet};
@@ -12,7 +13,6 @@ use protocol::{
     api::{self, Api},
     error_code::ErrorCode,
     ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence},
-    record_batch::RecordHeader,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -213,6 +213,7 @@ pub struct Journal {
     /// The ids of all input, including what is not written yet.
     pub ids: SortedSet<String>,
     pub aborted: SortedSet<String>,
+    pub schemas: RunSchemas,
     pub written: SortedMap<String, WrittenInput>,
     pub partitions: SortedMap<PartitionName, PartitionProgress>,
     /// The other partitions that the service reads in a group, with the offset that it has last sent to commit.
@@ -299,10 +300,11 @@ impl Journal {
 
     /// Returns the ids of the inputs in a record. A service without an input topic may make up its records, which are
     /// then named by their values.
-    pub fn ids_in(&self, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> Vec<String> {
-        let found = input::scan_record(key, value, headers).into_iter();
-        let known: Vec<String> = found.filter(|id| self.ids.contains(id) || self.aborted.contains(id)).collect();
-        match value {
+    pub fn ids_in(&self, contents: &RecordContents, value: Option<&[u8]>) -> Vec<String> {
+        let found = contents.ids.iter();
+        let known: Vec<String> =
+            found.filter(|id| self.ids.contains(*id) || self.aborted.contains(*id)).cloned().collect();
+        match contents.value.as_deref().map(str::as_bytes).or(value) {
             Some(value) if known.is_empty() && self.partitions.is_empty() => vec![input::name_of_value(value)],
             _ => known,
         }

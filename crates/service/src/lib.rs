@@ -24,6 +24,7 @@ mod journal;
 pub mod minimize;
 mod obstacle;
 mod oracle;
+mod record_schemas;
 mod run;
 pub mod search;
 pub mod shrink;

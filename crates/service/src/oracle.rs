@@ -48,6 +48,10 @@ pub struct Observation {
     pub outputs: Vec<Output>,
     /// Whether a transaction, or a partition that cannot be read, hides further outputs.
     pub is_partial: bool,
+    /// The first output that cannot be decoded, and so rules out a verdict.
+    pub undecodable: Option<String>,
+    /// Whether an output may have a schema that the run's registry lacks, and counts by the ids in its bytes.
+    pub has_opaque_output: bool,
     /// Whether `effects` has failed, so that its lines are missing.
     pub are_effects_unknown: bool,
     /// How `effects` or `check` has failed, and what it has printed.

@@ -39,13 +39,14 @@ fn producer(shared: &Shared, transactional_id: Option<String>) -> Producer {
 }
 
 /// Writes records, and returns their offsets.
-async fn write(producer: &Producer, records: &[InputRecord]) -> Result<Vec<WrittenInput>, String> {
+async fn write(shared: &Shared, producer: &Producer, records: &[InputRecord]) -> Result<Vec<WrittenInput>, String> {
     let mut deliveries = Vec::new();
-    for InputRecord { id, topic, partition, key, value } in records {
+    for input @ InputRecord { id, topic, partition, .. } in records {
+        let (key, value) = shared.state.lock().journal.schemas.encode(input)?;
         let record = ProducerRecord {
-            key: key.clone().map(Into::into),
+            key: key.map(Into::into),
             headers: vec![RecordHeader { key: ID_HEADER.into(), value: Some(id.clone().into()) }],
-            ..ProducerRecord::value(value.clone())
+            ..ProducerRecord::value(value)
         };
         deliveries.push(producer.enqueue(topic, Some(PartitionIndex(*partition)), record).await);
     }
@@ -73,7 +74,7 @@ pub async fn run(shared: Arc<Shared>, load: Workload, records: Vec<InputRecord>)
         if load.lockstep && rest.is_empty() && batch.len() < records.len() {
             await_faults(&shared).await;
         }
-        let written = match write(&producer, batch).await {
+        let written = match write(&shared, &producer, batch).await {
             Ok(written) => written,
             Err(why) => return shared.update(|state| state.give_up(why)),
         };
@@ -122,7 +123,7 @@ pub async fn abort_on_request(shared: Arc<Shared>) {
         let producer = producer(&shared, Some("gregor-aborted-input".into()));
         let attempt = async || {
             producer.init_transactions().await.and_then(|()| producer.begin_transaction()).ok()?;
-            write(&producer, &records).await.ok()?;
+            write(&shared, &producer, &records).await.ok()?;
             time::sleep(BEFORE_ABORT).await;
             producer.abort_transaction().await.ok()
         };

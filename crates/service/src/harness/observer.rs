@@ -308,6 +308,11 @@ impl Shared {
                 journal.restarted_at.is_some(),
                 "the service stopped working after its error without exiting, so gregor restarted it".into(),
             ),
+            (
+                observation.has_opaque_output,
+                "some outputs seem to have a schema that $SCHEMA_REGISTRY_URL lacks: only ids in their bytes count"
+                    .into(),
+            ),
             (ordered && has_own_records, "the order of records without ids is not checked".into()),
             (
                 ordered && oracle::spreads_keys(journal, &observation.outputs),

@@ -6,7 +6,7 @@ use crate::{
     input,
     oracle::{Observation, Output},
 };
-use client::{Cluster, Consumer, ConsumerOptions, IsolationLevel, PartitionIndex, PartitionName};
+use client::{Cluster, Consumer, ConsumerOptions, ConsumerRecord, IsolationLevel, PartitionIndex, PartitionName};
 use collections::SortedSet;
 use runtime::time;
 use scenario::{DeliverySemantics, EFFECTS, Workload};
@@ -67,7 +67,11 @@ impl Shared {
     /// Reads everything from the beginning, because a fault may have removed what an earlier read has seen.
     pub(super) async fn observe(&self, cluster: &Cluster) -> Observation {
         let mut observation = Observation::default();
-        observation.is_partial = Box::pin(self.read_topics(cluster, &mut observation.outputs)).await != Some(true);
+        observation.is_partial = Box::pin(self.read_topics(cluster, &mut observation)).await != Some(true);
+        if let Some(why) = observation.undecodable.take() {
+            self.update(|state| state.give_up(why));
+            return std::future::pending().await;
+        }
         if !self.service.effects.is_empty() {
             match self.run_tool("effects", &self.service.effects, String::new()).await {
                 Ok(lines) => observation.outputs.extend(lines.lines().map(|line| self.effect(line))),
@@ -79,6 +83,24 @@ impl Shared {
             observation.tool_failure = self.run_tool("check", &self.service.check, stdin).await.err();
         }
         observation
+    }
+
+    fn add_output(&self, record: &ConsumerRecord, observation: &mut Observation) {
+        let ConsumerRecord { topic, partition, offset, key, value, headers, .. } = record;
+        let journal = &self.state.lock().journal;
+        let contents = journal.schemas.read(key.as_deref(), value.as_deref(), headers);
+        if let Some(failure) = &contents.failure {
+            if contents.can_be_judged() {
+                observation.has_opaque_output = true;
+            } else {
+                observation.undecodable.get_or_insert_with(|| format!(
+                    "its output at offset {offset} of {topic}-{partition} has {failure}: check its serializer, and let \
+                     that use $SCHEMA_REGISTRY_URL"
+                ));
+            }
+        }
+        let ids = journal.ids_in(&contents, value.as_deref());
+        observation.outputs.push(Output { topic: topic.to_string(), partition: partition.0, ids });
     }
 
     fn effect(&self, line: &str) -> Output {
@@ -99,7 +121,7 @@ impl Shared {
 
     /// Adds the committed records of the output topics. Returns whether no transaction is open in them, or `None` if
     /// they cannot be read to their ends.
-    async fn read_topics(&self, cluster: &Cluster, outputs: &mut Vec<Output>) -> Option<bool> {
+    async fn read_topics(&self, cluster: &Cluster, observation: &mut Observation) -> Option<bool> {
         let mut partitions = Vec::new();
         for name in &self.service.output {
             let count = cluster.topic(name, READ_TIMEOUT).await.ok()?.partitions.len() as i32;
@@ -118,9 +140,7 @@ impl Shared {
         let mut deadline = time::now() + READ_TIMEOUT;
         while partitions.iter().any(is_unread) {
             for record in committed.poll(FETCH_WAIT).await.ok()? {
-                let ids =
-                    self.state.lock().journal.ids_in(record.key.as_deref(), record.value.as_deref(), &record.headers);
-                outputs.push(Output { topic: record.topic.to_string(), partition: record.partition.0, ids });
+                self.add_output(&record, observation);
                 deadline = time::now() + READ_TIMEOUT;
             }
             if time::now() > deadline {

@@ -248,8 +248,10 @@ impl Traffic {
                 sequence = sequence.or(header.has_producer_id().then_some(own));
                 count += i64::from(header.record_count);
                 first.get_or_insert(header);
-                let ids_of = |it: &Record| journal.ids_in(it.key.as_deref(), it.value.as_deref(), &it.headers);
-                ids.extend(records.iter().flat_map(ids_of));
+                for Record { key, value, headers, .. } in &records {
+                    let contents = journal.schemas.read(key.as_deref(), value.as_deref(), headers);
+                    ids.extend(journal.ids_in(&contents, value.as_deref()));
+                }
             }
             parts.extend((!ids.is_empty()).then_some(Part { sequence, ..Part::new(tp, ids, count) }));
         }

@@ -35,6 +35,7 @@ pub struct Processes {
     command: Vec<String>,
     /// The bootstrap servers of the tools and of each instance.
     bootstrap: Vec<String>,
+    registry_url: String,
     pub directory: PathBuf,
     has_tls: bool,
     /// The input of a service that reads no topic.
@@ -55,7 +56,7 @@ struct ProcessTable {
 impl Processes {
     pub fn new(
         service: &Workload,
-        ports: &[Vec<u16>],
+        (ports, registry_url): (&[Vec<u16>], String),
         (input, authority): (Option<String>, Option<&str>),
         events: mpsc::UnboundedSender<HostEvent>,
     ) -> io::Result<Self> {
@@ -69,6 +70,7 @@ impl Processes {
         Ok(Self {
             command: service.command.clone(),
             bootstrap: ports.iter().map(|ports| addresses(ports).join(",")).collect(),
+            registry_url,
             directory,
             has_tls: authority.is_some(),
             input: input.map(|lines| fs::write(&path, lines).map(|()| path)).transpose()?,
@@ -103,11 +105,13 @@ impl Processes {
         let ca = self.directory.join(CA_FILE);
         let expand = |word: &String| {
             let word = word.replace("{bootstrap}", bootstrap).replace("{instance}", &instance.to_string());
+            let word = word.replace("{registry}", &self.registry_url);
             word.replace("{input}", &input.to_string_lossy()).replace("{ca}", &ca.to_string_lossy())
         };
         let mut command = Command::new(&words[0]);
         command.args(words[1..].iter().map(expand)).process_group(0);
         command.env("KAFKA_BOOTSTRAP_SERVERS", bootstrap).env(DIRECTORY_VARIABLE, &self.directory);
+        command.env(registry::URL_VARIABLE, &self.registry_url);
         command.envs(self.input.iter().map(|input| ("GREGOR_INPUT", input))).env_remove(INSTANCE_VARIABLE);
         for name in PRIVATE_VARIABLES {
             command.env_remove(name);

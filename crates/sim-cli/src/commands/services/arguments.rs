@@ -4,7 +4,7 @@ use crate::commands::results;
 use cli::output::CliError;
 use sim::{
     loading,
-    scenario::{self, DeliverySemantics, Expect, Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind},
+    scenario::{self, DeliverySemantics, Expect, Scenario, SchemaFile, TimeSpan, TopicSpec, Workload, WorkloadKind},
 };
 use std::path::{Path, PathBuf};
 
@@ -63,6 +63,13 @@ pub struct ServiceArgs {
     /// Field of each JSON value that is the record's key (default: one key for each partition)
     #[arg(long, value_name = "FIELD", requires = "command")]
     key_field: Option<String>,
+    /// Write the JSON values with this schema: an .avsc, .proto or .json file, or FILE.proto#MESSAGE. Without --value
+    /// or --samples, each string gets the record's id. The service's registry is at $SCHEMA_REGISTRY_URL
+    #[arg(long, value_name = "FILE", requires_all = ["command", "input_topic"])]
+    value_schema: Option<String>,
+    /// Write the keys with this schema
+    #[arg(long, value_name = "FILE", requires_all = ["command", "input_topic"])]
+    key_schema: Option<String>,
     /// Shell command that resets the service's external state before each run; runs then do not overlap
     #[arg(long, value_name = "COMMAND", requires = "command")]
     setup: Option<String>,
@@ -122,6 +129,11 @@ fn promise(text: &str) -> Result<DeliverySemantics, String> {
 fn outage(text: &str) -> Result<TimeSpan, String> {
     let is_valid = |time: &TimeSpan| (1..=OUTAGE_SECONDS_MAX).contains(&time.0.as_secs());
     Some(TimeSpan::parse(text)?).filter(is_valid).ok_or(format!("write a time from 1s to {OUTAGE_SECONDS_MAX}s"))
+}
+
+fn schema_file(name: &Option<String>) -> Result<Option<SchemaFile>, CliError> {
+    let read = |name| SchemaFile::Path(name).inline(|path| loading::read_text(Path::new(path)));
+    name.clone().map(read).transpose().map_err(CliError::usage)
 }
 
 fn in_shell(command: &Option<String>) -> Vec<String> {
@@ -226,6 +238,8 @@ impl ServiceArgs {
             values: values.into_iter().take(records as usize).collect(),
             id_field: self.id_field.clone(),
             key_field: self.key_field.clone(),
+            value_schema: schema_file(&self.value_schema)?,
+            key_schema: schema_file(&self.key_schema)?,
             ..Workload::new(WorkloadKind::Produce, "")
         })
     }
