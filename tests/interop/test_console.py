@@ -49,7 +49,7 @@ class Local:
         self.gregor = gregor
         described = json.loads(self("cluster", "start", "--free-ports", "-o", "json", *options))
         self.url, self.bootstrap = described["console"], described["bootstrap_servers"]
-        self.directory = Path(described["directory"])
+        self.directory, self.registry = Path(described["directory"]), described["schema_registry_url"]
 
     def __call__(self, *arguments, **options):
         return run(self.gregor, *arguments, **options)

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from test_services import FAILED, JAVA_RELAY, RELAY, SERVICES, TOPICS, UNUSABLE, python, sim  # noqa: F401
+from test_services import AVRO, FAILED, JAVA_RELAY, RELAY, SERVICES, TOPICS, UNUSABLE, python, sim  # noqa: F401
 
 pytestmark = pytest.mark.services
 
@@ -170,3 +170,9 @@ def test_reset_to_latest_loses_records_only_in_a_group_without_offsets(sim, prot
 def test_group_of_a_restarted_process_gets_no_offsets(sim):
     command = ["sh", "-c", 'exec "$@" -C group.id=new-$$', "sh", *RELAY, "-C", "auto.offset.reset=latest"]
     assert "lost" in run(sim, command, {"committed_offsets": True}, KILL_BEFORE_COMMIT, exits=(FAILED,))
+
+
+def test_output_that_cannot_be_decoded_and_input_that_cannot_be_encoded_are_refused(sim):
+    options = AVRO[len(TOPICS) :]
+    assert "has a value that cannot be decoded" in refusal(sim, options, python("avro_billing", "--truncate"))[0]
+    assert "gr-000001 does not match" in refusal(sim, [*options[:-1], '{"order": "{id}"}'], python("avro_billing"))[0]

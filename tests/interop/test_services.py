@@ -43,6 +43,8 @@ ROWS = ["--input-topic", "in", "--effects", PAYMENTS, "--delivers", "exactly-onc
 ROW_COUNT = ["--input-topic", "in", "--check", f'test "$(wc -l)" -eq "$({PAYMENTS} | wc -l)"']
 SAMPLES = ["--samples", SERVICES / "orders.jsonl", "--id-field", "order", "--key-field", "customer"]
 FAN_OUT = [*TOPICS, "--output-topic", "audit", *SAMPLES]
+#: The id is a number, so only a decoded output shows it.
+AVRO = [*TOPICS, "--value-schema", SERVICES / "order.avsc", "--value", '{"order": {number}, "item": "lamp"}']
 
 
 @dataclass
@@ -90,6 +92,7 @@ CASES = {
     "latest": Case(TOPICS, RELAY, "-C auto.offset.reset=latest", "lost", "started again at its end"),
     "kip_848": Case(TOPICS, RELAY + KIP_848, "--commit-first", "lost", COMMITS_FIRST),
     "fan_out": Case(FAN_OUT, python("router"), "--forget-audit", "lost", COMMITS_FIRST),
+    "avro": Case(AVRO, python("avro_billing"), "--commit-first", "lost", COMMITS_FIRST),
     "only_produces": Case(["--output-topic", "out"], python("importer"), "--checkpoint-first", "lost", "as sent"),
 }
 #: The cases whose correct service and options are those of another case.
