@@ -108,7 +108,8 @@ class PythonExample(Example):
         run(sys.executable, "-m", "venv", "--without-pip", self.work / "venv")
         pip = [sys.executable, "-m", "pip", "--python", self.work / "venv/bin/python"]
         self.run(*pip, "install", "-r", "requirements.txt")
-        self.run(*pip, "install", "--no-index", "--find-links", self.package, "gregor-testkit")
+        # Where no wheel fits, pip would take the npm package for the source.
+        self.run(*pip, "install", "--no-index", "--only-binary=:all:", "--find-links", self.package, "gregor-testkit")
         # An edit of the same length within the same second would not invalidate the cache.
         self.environment["PYTHONDONTWRITEBYTECODE"] = "1"
 
