@@ -119,10 +119,19 @@ def test_container_verifies_certificate_and_logs_in_on_one_interface(container, 
         assert [container("register", f"http://{address}", "orders-value", it) for it in ({}, login)] == [401, 200]
 
 
-def test_fixed_port_alone_stays_on_loopback_interface(gregor, port):
+def test_fixed_port_alone_stays_on_loopback_interface(gregor, port, monkeypatch):
+    monkeypatch.setenv("GREGOR_LISTEN_ADDRESS", "0.0.0.0")
     with gregor_testkit.start(1, advertised_port=port):
         assert {address.ip for address in listeners()} == {"127.0.0.1"}
         run(gregor, "topic", "-b", f"localhost:{port}", "create", "orders")
+
+
+def test_listen_variable_is_empty_or_an_address(monkeypatch):
+    monkeypatch.setenv("GREGOR_LISTEN_ADDRESS", "")
+    gregor_testkit.start(1, advertised_host="localhost").close()
+    monkeypatch.setenv("GREGOR_LISTEN_ADDRESS", "docker0")
+    with pytest.raises(gregor_testkit.GregorError, match="GREGOR_LISTEN_ADDRESS.*write an IP address"):
+        gregor_testkit.start(1, advertised_host=HOST)
 
 
 @pytest.mark.parametrize("offset", [-1, 2], ids=["registry", "broker"])

@@ -65,8 +65,8 @@ pub struct TestArgs {
     /// Also serve the brokers from PORT up, and the schema registry just below it, at HOST or else at localhost
     #[arg(long, value_name = "PORT", conflicts_with = "no_faults", value_parser = clap::value_parser!(u16).range(2..))]
     advertised_port: Option<u16>,
-    /// IP address on which --advertised-host is served (default: HOST if that is an address, otherwise 0.0.0.0)
-    #[arg(long, value_name = "IP", env = LISTEN_VARIABLE)]
+    /// IP address that serves HOST (default: $GREGOR_LISTEN_ADDRESS, or HOST if that is an address, or 0.0.0.0)
+    #[arg(long, value_name = "IP")]
     listen_address: Option<IpAddr>,
     /// Instead of running a command, print the cluster as one line of JSON, and stay until standard input ends
     #[arg(long, conflicts_with = "command")]
@@ -112,14 +112,21 @@ impl TestArgs {
 
     fn with_external_listener(&self, plan: ClusterPlan) -> Result<ClusterPlan, CliError> {
         let Some(host) = self.advertised_host.as_deref().or(self.advertised_port.map(|_| "localhost")) else {
-            // The variable describes the machine, and is set for its other tests too.
-            if self.listen_address.is_some() && std::env::var_os(LISTEN_VARIABLE).is_none() {
+            if self.listen_address.is_some() {
                 return Err(CliError::usage("--listen-address has no effect alone: add --advertised-host HOST"));
             }
             return Ok(plan);
         };
-        let external = ExternalListener::new(host, self.advertised_port, self.listen_address)?;
-        if external.is_on_all_interfaces() && self.listen_address.is_none() {
+        let interface = match (self.listen_address, std::env::var(LISTEN_VARIABLE)) {
+            // The variable is set for all tests of a machine, also for those that only want a fixed port of localhost.
+            (None, Ok(text)) if self.advertised_host.is_some() && !text.is_empty() => {
+                let message = format!("{LISTEN_VARIABLE} is {text:?}: write an IP address, such as 172.17.0.1");
+                Some(text.parse::<IpAddr>().map_err(|_| CliError::usage(message))?)
+            }
+            (given, _) => given,
+        };
+        let external = ExternalListener::new(host, self.advertised_port, interface)?;
+        if external.is_on_all_interfaces() && interface.is_none() {
             eprintln!("note: other hosts can reach the brokers and the schema registry: --listen-address limits that");
         }
         Ok(ClusterPlan { external: Some(external), ..plan })
