@@ -5,6 +5,7 @@
 
 mod decoder;
 mod encoder;
+mod json_text;
 mod rest;
 
 pub use decoder::{DecodedRecord, Decoding, RecordDecoder, UndecodedRecords, may_have_schema};

@@ -74,7 +74,8 @@ pub struct RecordContents {
     pub value: Option<String>,
     /// Why a part that starts like the wire format cannot be decoded.
     pub failure: Option<String>,
-    /// Whether that part is certain to have a schema. Other binary data may start with a zero byte too.
+    /// Whether that part is certain to have a schema, so that no verdict may count the record.
+    /// Other binary data may start with a zero byte too.
     pub is_damaged: bool,
 }
 
@@ -121,8 +122,8 @@ impl RunSchemas {
             let unknown = |id| Err(format!("the run's registry has no schema with id {id}"));
             match Decoding::of((part, bytes), headers, |id| known.cloned().unwrap_or_else(|| unknown(id))) {
                 Decoding::Plain => {}
-                Decoding::Json { value, .. } => {
-                    let text = value.to_string();
+                Decoding::Json { text, .. } => {
+                    let text = String::from_utf8_lossy(&text).into_owned();
                     input::scan(text.as_bytes(), &mut contents.ids);
                     contents.value = (part == RecordPart::Value).then_some(text);
                 }
@@ -130,20 +131,15 @@ impl RunSchemas {
                 Decoding::Failed(_) if known.is_none() && matches!(bytes, Some([0, _, _, _, _, _, _, _])) => {}
                 Decoding::Failed(why) => {
                     contents.failure = Some(format!("a {} that cannot be decoded ({why})", part.name()));
-                    // Binary keys are common beside values with a schema.
-                    contents.is_damaged |= known.is_some() || (part == RecordPart::Value && !self.by_id.is_empty());
+                    contents.is_damaged |= match part {
+                        // Binary keys are common beside values with a schema, and a number may start like a known id.
+                        RecordPart::Key => known.is_some() && bytes.is_some_and(|key| key.len() != size_of::<i64>()),
+                        RecordPart::Value => !self.by_id.is_empty(),
+                    };
                 }
             }
         }
         contents
-    }
-}
-
-impl RecordContents {
-    /// Returns whether a verdict may count the record. A part that cannot be decoded could hide the id of an input,
-    /// and is of no use to a consumer. Only binary data of another kind is accepted, beside a visible id.
-    pub fn can_be_judged(&self) -> bool {
-        self.failure.is_none() || !(self.is_damaged || self.ids.is_empty())
     }
 }
 
@@ -175,17 +171,17 @@ mod tests {
         let (schemas, scenario) = of_numbers();
         let (_, value) = schemas.encode(&input::generate(&scenario)[0][6]).unwrap();
         assert_eq!(Vec::from_iter(schemas.read(None, Some(&value), &[]).ids), [input::id(7)]);
-        assert!(!RunSchemas::default().read(None, Some(&value), &[]).can_be_judged());
+        assert!(RunSchemas::default().read(None, Some(&value), &[]).failure.is_some());
     }
 
     #[test]
-    fn undecodable_output_is_judged_only_if_it_may_be_other_binary_data_and_shows_an_id() {
+    fn undecodable_output_is_judged_only_if_it_may_be_other_binary_data() {
         let (used, unused) = (of_numbers().0, RunSchemas::default());
-        let is_judged =
-            |run: &RunSchemas, key: &[u8], value: &[u8]| run.read(Some(key), Some(value), &[]).can_be_judged();
+        let is_judged = |run: &RunSchemas, key: &[u8], value: &[u8]| !run.read(Some(key), Some(value), &[]).is_damaged;
         let (id, unknown, cut) = (b"gr-000001", b"\0\0\0\0\x09binary", b"\0\0\0\0\x03\x80");
         assert!(!is_judged(&used, id, cut) && !is_judged(&used, cut, id) && !is_judged(&used, id, unknown));
-        assert!(is_judged(&used, unknown, id) && is_judged(&unused, id, unknown) && !is_judged(&unused, b"k", unknown));
+        assert!(is_judged(&used, unknown, id) && is_judged(&unused, id, unknown) && is_judged(&unused, b"k", unknown));
+        assert!(is_judged(&used, &60_000_000_i64.to_be_bytes(), id));
         assert!(is_judged(&used, b"k", &1_700_000_000_000_i64.to_be_bytes()));
     }
 

@@ -4,7 +4,7 @@ use crate::schema_registry::{DecodedRecord, Decoding, RecordPart};
 use base64::{display::Base64Display, engine::general_purpose::STANDARD};
 use client::RecordHeader;
 use collections::SortedMap;
-use serde::{Serialize, Serializer, ser::SerializeMap};
+use serde::{Serialize, Serializer};
 use std::{fmt, io};
 
 /// Writes a record as one line with a JSON object, in many small writes. A key or a value that is not UTF-8 is also in
@@ -18,34 +18,41 @@ pub fn write_json(decoded: &DecodedRecord<'_>, out: &mut dyn io::Write) -> io::R
     let record = decoded.stored;
     let parts = [RecordPart::Key, RecordPart::Value].map(|part| (part.name(), decoded.part(part)));
     let headers = LastHeaders::new(&record.headers);
-    let mut serializer = serde_json::Serializer::new(&mut *out);
-    let mut object = serializer.serialize_map(None)?;
-    object.serialize_entry("topic", &*record.topic)?;
-    object.serialize_entry("partition", &record.partition.0)?;
-    object.serialize_entry("offset", &record.offset.0)?;
-    object.serialize_entry("timestamp", &record.timestamp.0)?;
+    // A serializer cannot take JSON that is text already.
+    out.write_all(br#"{"topic":"#)?;
+    serde_json::to_writer(&mut *out, &*record.topic)?;
+    write_field(out, "partition", &record.partition.0)?;
+    write_field(out, "offset", &record.offset.0)?;
+    write_field(out, "timestamp", &record.timestamp.0)?;
     for (name, (bytes, decoding)) in parts {
         match decoding {
-            Decoding::Json { value, .. } => object.serialize_entry(name, value)?,
-            Decoding::Plain | Decoding::Failed(_) => object.serialize_entry(name, &bytes.map(|it| LossyText(it)))?,
+            Decoding::Json { text, .. } => {
+                write!(out, r#","{name}":"#)?;
+                out.write_all(text)?;
+            }
+            Decoding::Plain | Decoding::Failed(_) => write_field(out, name, &bytes.map(|it| LossyText(it)))?,
         }
     }
-    object.serialize_entry("headers", &headers)?;
+    write_field(out, "headers", &headers)?;
     for (name, (bytes, decoding)) in parts {
         if let Decoding::Json { id, .. } = decoding {
-            object.serialize_entry(&format!("{name}_schema_id"), id)?;
+            write_field(out, &format!("{name}_schema_id"), id)?;
         } else if let Some(bytes) = bytes.filter(|bytes| is_binary(Some(&bytes[..]))) {
-            object.serialize_entry(&format!("{name}_base64"), &Base64Text(bytes))?;
+            write_field(out, &format!("{name}_base64"), &Base64Text(bytes))?;
         }
         if let Decoding::Failed(why) = decoding {
-            object.serialize_entry(&format!("{name}_error"), why)?;
+            write_field(out, &format!("{name}_error"), why)?;
         }
     }
     if headers.0.len() < record.headers.len() || record.headers.iter().any(|it| is_binary(it.value.as_deref())) {
-        object.serialize_entry("headers_base64", &HeaderPairs(&record.headers))?;
+        write_field(out, "headers_base64", &HeaderPairs(&record.headers))?;
     }
-    object.end()?;
-    out.write_all(b"\n")
+    out.write_all(b"}\n")
+}
+
+fn write_field(out: &mut dyn io::Write, name: &str, value: &impl Serialize) -> io::Result<()> {
+    write!(out, r#","{name}":"#)?;
+    Ok(serde_json::to_writer(out, value)?)
 }
 
 /// Bytes as [`String::from_utf8_lossy`] shows them.

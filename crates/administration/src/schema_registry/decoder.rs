@@ -1,13 +1,12 @@
 //! Reads keys and values with a schema as JSON, and accounts for those that cannot be read.
 
-use super::{RecordPart, RegistryClient, RegistryError, RegistryLocation};
+use super::{RecordPart, RegistryClient, RegistryError, RegistryLocation, json_text};
 use crate::records::RecordFilter;
 use client::{Bytes, ConsumerRecord};
 use collections::SortedMap;
 use protocol::{record_batch::RecordView, wording::counted};
 use runtime::time::{self, Instant};
 use schemas::{Format, Schema};
-use serde_json::Value;
 use std::time::Duration;
 
 /// The cache is emptied once its schemas' texts exceed this. Each entry, also a failure, counts at least the minimum.
@@ -29,8 +28,8 @@ pub enum Decoding {
         id: i32,
         /// The schema's format.
         format: Format,
-        /// The contents.
-        value: Value,
+        /// The contents, as one line of JSON.
+        text: Bytes,
     },
     /// It names a schema, but cannot be decoded, for this reason.
     Failed(String),
@@ -56,7 +55,7 @@ impl DecodedRecord<'_> {
     /// Returns what is shown and searched of a part: its JSON in one line, or else its bytes.
     pub fn shown(&self, part: RecordPart) -> Option<Bytes> {
         match self.part(part) {
-            (_, Decoding::Json { value, .. }) => Some(value.to_string().into()),
+            (_, Decoding::Json { text, .. }) => Some(text.clone()),
             (bytes, Decoding::Plain | Decoding::Failed(_)) => bytes.cloned(),
         }
     }
@@ -128,7 +127,11 @@ impl Decoding {
         let Some(id) = Self::schema_id(bytes) else { return Self::Plain };
         let decoded = schema_of(id).and_then(|schema| {
             let value = schema.decode(bytes).map_err(|error| format!("it does not match schema {id}: {error}"))?;
-            Ok(Self::Json { id, format: schema.format(), value })
+            let text = match schema.format() {
+                Format::Json => json_text::of_text(&bytes[json_text::PREFIX_BYTES..]),
+                Format::Avro | Format::Protobuf => json_text::of_value(&value),
+            };
+            Ok(Self::Json { id, format: schema.format(), text: text.map_err(|error| error.to_string())?.into() })
         });
         decoded.unwrap_or_else(Self::Failed)
     }

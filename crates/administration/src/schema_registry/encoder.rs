@@ -1,6 +1,6 @@
 //! Writes JSON as keys and values with a schema.
 
-use super::{RegistryClient, RegistryError};
+use super::{RegistryClient, RegistryError, json_text};
 use schemas::{Format, Schema};
 use serde_json::Value;
 
@@ -91,18 +91,46 @@ impl SchemaEncoder {
         let encode = |value: Value| {
             self.schema.encode(self.id, &value).map_err(|error| format!("does not match its schema: {error}"))
         };
-        serde_json::from_slice(text).map_err(|error| format!("is not JSON: {error}")).and_then(encode).or_else(
-            |error| {
+        let not_json = |error: serde_json::Error| format!("is not JSON: {error}");
+        match serde_json::from_slice(text).map_err(not_json).and_then(encode) {
+            Ok(mut record) if matches!(self.schema.format(), Format::Json) => {
+                record.truncate(json_text::PREFIX_BYTES);
+                record.extend(json_text::of_text(text).map_err(not_json)?);
+                Ok(record)
+            }
+            Ok(record) => Ok(record),
+            Err(error) => {
                 let bare = str::from_utf8(text).ok().filter(|text| !text.trim_start().starts_with(['{', '[', '"']));
                 bare.and_then(|text| encode(text.into()).ok()).ok_or(error)
-            },
-        )
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::schema_registry::{Decoding, RecordPart};
+
+    fn round_trip(file: &str, schema: &str, json: &str) -> Result<String, String> {
+        let encoder = SchemaEncoder { id: 7, schema: SchemaChoice::parse_file(file, schema)? };
+        let record = encoder.encode(json.as_bytes())?;
+        match Decoding::of((RecordPart::Value, Some(record.as_slice())), &[], |_| Ok(encoder.schema.clone())) {
+            Decoding::Json { text, .. } => Ok(String::from_utf8_lossy(&text).into_owned()),
+            other => Err(format!("{other:?}")),
+        }
+    }
+
+    #[test]
+    fn numbers_keep_their_digits_or_are_refused() {
+        let shown = round_trip("a.json", "{}", r#"{ "\u0041 \"": [19.90, 123456789012345678901234] }"#);
+        assert_eq!(shown.unwrap(), r#"{"A \"":[19.90,123456789012345678901234]}"#);
+        assert_eq!(round_trip("a.avsc", r#""double""#, "29.141354248932714").unwrap(), "29.141354248932714");
+        let decimals = r#"{"type": "array",
+            "items": {"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 2}}"#;
+        assert_eq!(round_trip("a.avsc", decimals, "[19.9]").unwrap(), r#"["19.90"]"#);
+        assert!(round_trip("a.avsc", decimals, "[10000000000000000.01]").unwrap_err().contains("in quotes"));
+    }
 
     #[test]
     fn encoder_takes_bare_text_for_string_but_not_broken_json() {

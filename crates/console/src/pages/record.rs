@@ -204,8 +204,7 @@ fn viewer(title: &str, (part, decoding): (Option<&Bytes>, &Decoding), download: 
         ("Hex", hex(bytes), bytes.len().saturating_sub(HEX_BYTES_MAX)),
     ];
     let is_readable = is_text(shown) || matches!(decoding, Decoding::Json { .. });
-    if let Decoding::Json { value, .. } = decoding {
-        let json = value.to_string().into_bytes();
+    if let Decoding::Json { text: json, .. } = decoding {
         let (head, rest) = json.split_at(json.len().min(TEXT_BYTES_MAX));
         views[0] = ("JSON", indent_json(head).unwrap_or_else(|| String::from_utf8_lossy(head).into()), rest.len());
     } else if let Some(json) = indent_json(shown) {

@@ -53,6 +53,9 @@ impl Decimal {
             let expected = format!("a decimal with at most {before} digits before the point and {after} after it");
             return Err(Failure::expected(expected, value));
         };
+        if value.is_f64() && number.magnitude().to_string().len() > f64::DIGITS as usize {
+            fail!("a JSON number is not exact enough for this {self}: write it in quotes");
+        }
         let bytes = number.to_signed_bytes_be();
         let padding = if number.sign() == Sign::Minus { 0xff } else { 0 };
         Ok([vec![padding; size.saturating_sub(bytes.len())], bytes].concat())

@@ -90,7 +90,7 @@ impl Shared {
         let journal = &self.state.lock().journal;
         let contents = journal.schemas.read(key.as_deref(), value.as_deref(), headers);
         if let Some(failure) = &contents.failure {
-            if contents.can_be_judged() {
+            if !contents.is_damaged {
                 observation.has_opaque_output = true;
             } else {
                 observation.undecodable.get_or_insert_with(|| format!(
