@@ -425,10 +425,9 @@ async fn heartbeats(
     link: Arc<ControllerLink>,
     stop: Shutdown,
 ) -> Result<(), BrokerFailure> {
-    let failed_directories = || services.partitions.failed_directories();
     services
         .lifecycle
-        .run(registration, link, &services.metadata, failed_directories, &services.server_config, stop)
+        .run(registration, link, &services.metadata, &services.partitions, &services.server_config, stop)
         .await
 }
 

@@ -12,6 +12,7 @@ use crate::{
     event::ReplicaEvent,
     failure::BrokerFailure,
     metadata_cache::MetadataCache,
+    replica_manager::ReplicaManager,
 };
 use collections::SortedMap;
 use metadata::record::{Endpoint, FeatureRange};
@@ -170,7 +171,7 @@ impl BrokerLifecycle {
         registration: RegistrationInfo,
         link: Arc<ControllerLink>,
         metadata: &MetadataCache,
-        failed_directories: impl Fn() -> Vec<DirectoryId> + Send,
+        replicas: &ReplicaManager,
         config: &ServerConfig,
         shutdown: Shutdown,
     ) -> Result<(), BrokerFailure> {
@@ -183,7 +184,7 @@ impl BrokerLifecycle {
                 }
                 match step {
                     LifecycleStep::Register { previous_broker_epoch } => {
-                        let failed = failed_directories();
+                        let failed = replicas.failed_directories();
                         let mut registration = registration.clone();
                         registration.directories.retain(|directory| !failed.contains(directory));
                         if self.broker_epoch().is_some() {
@@ -193,8 +194,10 @@ impl BrokerLifecycle {
                     }
                     LifecycleStep::Heartbeat { broker_epoch, want_fence, want_shut_down } => {
                         let is_late = buggify!("late-directory-failure-report");
-                        let failed = if is_late { Vec::new() } else { failed_directories() };
+                        let failed = if is_late { Vec::new() } else { replicas.failed_directories() };
+                        let known = MetadataCheckpoint { position: replicas.metadata_position(), ..Default::default() };
                         let request = BrokerHeartbeatRequest::default()
+                            .with_unknown_tagged_field(MetadataCheckpoint::TAG, known.encode())
                             .with_broker_id(registration.node_id.into())
                             .with_broker_epoch(broker_epoch.0)
                             // The field holds the offset of the last applied record, not the next offset.

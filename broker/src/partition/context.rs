@@ -9,7 +9,7 @@ use crate::expiry::ExpiryClock;
 use crate::throttle::Throttles;
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, MonotonicMillis, TopicPartition, WallMillis};
-use protocol::internal::MetadataCheckpoint;
+use protocol::internal::{MetadataCheckpoint, MetadataPosition};
 use runtime::sync::{Lock, LockRank, Semaphore, mpsc};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +48,11 @@ impl CurrentImage {
     /// Returns the checkpoint of the latest metadata on which the replicas may have acted.
     pub fn checkpoint(&self) -> MetadataCheckpoint {
         self.checkpoint_ahead().unwrap_or_else(|| self.get().checkpoint())
+    }
+
+    /// Returns only the position of [`Self::checkpoint`], which takes no pass over the partitions.
+    pub fn position(&self) -> MetadataPosition {
+        self.checkpoint_ahead().map_or_else(|| self.get().history().position(), |checkpoint| checkpoint.position)
     }
 
     /// Returns the epoch of the broker's registration, whether or not the broker is fenced.

@@ -109,9 +109,9 @@ impl Partition {
     /// Makes the producer state at the log start offset durable. Returns the base offset of the last segment whose snapshot
     /// that includes, or `None` if it failed: the log start offset must then not be checkpointed, and no segment deleted.
     pub async fn sync_before_deletion(&self) -> Option<Offset> {
-        let (synced, (last_roll, ..), directory) = {
+        let (synced, last_roll, directory) = {
             let log = &self.replica.lock().log;
-            (log.sync_before_deletion(), log.segment_file(log.log_end_offset()), self.directory())
+            (log.sync_before_deletion(), log.active_base_offset(), self.directory())
         };
         let synced = synced.await;
         let mut replica = self.replica.lock();

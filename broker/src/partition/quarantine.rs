@@ -15,16 +15,12 @@ use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use protocol::ids::{LeaderEpoch, Offset};
 use runtime::disk::DiskWork;
-use runtime::disk::File;
 use runtime::sync::LockGuard;
 use runtime::{mutated, observe, reachable, task, time};
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::{LogError, LogSlice, ReadError, StrayCopy};
+use storage::LogError;
 
-/// The number of bytes to load into the page cache before a segment is located under the replica's lock.
-const PREFETCH_BYTES: usize = 1 << 20;
 /// The fetcher's poll interval while replicated records are being flushed.
 const FLUSH_PAUSE: Duration = Duration::from_millis(5);
 /// The fetcher's poll interval while records are being quarantined.
@@ -41,15 +37,6 @@ pub(super) enum QuarantineState {
     Copying,
     /// The records from `from` to the log end were copied, as of the given truncation count and leader epoch.
     Copied { from: Offset, log_end_offset: Offset, truncations: u64, leader_epoch: LeaderEpoch },
-}
-
-/// The reason why records were not quarantined.
-#[derive(Debug, thiserror::Error)]
-enum QuarantineError {
-    #[error("the log changed during the copy")]
-    Changed,
-    #[error(transparent)]
-    Log(#[from] LogError),
 }
 
 impl Replica {
@@ -116,45 +103,35 @@ impl Partition {
     }
 
     async fn run_quarantine(self: Arc<Self>, from: Offset) {
-        let state = match self.quarantine(from).await {
-            Ok(state) => state,
-            Err(error) => {
-                self.on_quarantine_failure(from, error).await;
-                QuarantineState::Idle
+        let copied = self.quarantine(from).await;
+        if let Err(error) = &copied {
+            tracing::error!(
+                partition = %self.id, topic = %self.topic, %from, %error,
+                "failed to quarantine records; replication is paused until the copy succeeds"
+            );
+            // An operator may remove the copy while it is written, and retention a segment.
+            if error.is_disk_failure() && !error.is_disk_full() && !error.is_removed_file() {
+                self.on_failure(error);
             }
-        };
-        self.replica.lock().quarantine = state;
-    }
-
-    /// Handles a failed quarantine copy and waits for the retry backoff.
-    async fn on_quarantine_failure(&self, from: Offset, error: QuarantineError) {
-        let QuarantineError::Log(error) = error else { return };
-        tracing::error!(
-            partition = %self.id, topic = %self.topic, %from, %error,
-            "failed to quarantine records; replication is paused until the copy succeeds"
-        );
-        // An operator may remove the copy while it is written.
-        if error.is_disk_failure() && !error.is_disk_full() {
-            self.on_failure(&error);
+            time::sleep(RETRY_BACKOFF).await;
         }
-        time::sleep(RETRY_BACKOFF).await;
+        self.replica.lock().quarantine = copied.unwrap_or_default();
     }
 
     /// Copies the records starting at `from` to a new `-stray` directory.
-    async fn quarantine(&self, from: Offset) -> Result<QuarantineState, QuarantineError> {
+    async fn quarantine(self: &Arc<Self>, from: Offset) -> Result<QuarantineState, LogError> {
         // Many partitions may truncate at the same time, and they share the disk.
         let _permit = self.context.quarantine_permits[self.directory()].acquire().await;
-        let (copy, start) = {
-            let replica = self.replica.lock();
-            let (state, log_end_offset) = (&replica.state, replica.state.log_end_offset());
-            (
-                replica.log.stray_copy(),
-                CopyStart { truncations: replica.truncations, leader_epoch: state.leader_epoch(), log_end_offset },
-            )
+        let _pause = self.pause_compaction();
+        self.prefetch(DiskWork::Maintenance, from..from.plus(1), 1).await;
+        let (copy, truncations, leader_epoch, log_end_offset) = {
+            let Replica { log, state, truncations, .. } = &*self.replica.lock();
+            if !matches!(state.role(), ReplicaRole::Follower) {
+                return Ok(QuarantineState::Idle);
+            }
+            (log.stray_copy(from), *truncations, state.leader_epoch(), state.log_end_offset())
         };
-        let CopyStart { truncations, log_end_offset, leader_epoch } = start;
-        let directory = copy.final_name().to_owned();
-        self.copy_to_stray(copy, from, start).await?;
+        let directory = copy.write().await?;
         reachable!("follower quarantined records before truncation");
         tracing::warn!(
             partition = %self.id, topic = %self.topic, %from, to = %log_end_offset, directory,
@@ -162,62 +139,6 @@ impl Partition {
         );
         observe::emit(|| ReplicaEvent::Quarantined { partition: self.id, from });
         Ok(QuarantineState::Copied { from, log_end_offset, truncations, leader_epoch })
-    }
-
-    async fn copy_to_stray(&self, mut copy: StrayCopy, from: Offset, start: CopyStart) -> Result<(), QuarantineError> {
-        copy.check_space(self.replica.lock().log.size_from(from))?;
-        let (mut at, disk) = (from, self.disk());
-        let copied = loop {
-            self.prefetch(DiskWork::Maintenance, at..start.log_end_offset, PREFETCH_BYTES).await;
-            let chunk = match self.next_chunk(at, start) {
-                Ok(Some(chunk)) => chunk,
-                Ok(None) => break copy.finish().await.map_err(QuarantineError::Log),
-                Err(error) => break Err(error),
-            };
-            at = chunk.next;
-            let copying = disk.blocking(DiskWork::Maintenance, move || {
-                let written = copy.copy(chunk.base_offset, &chunk.file, chunk.bytes);
-                (copy, written)
-            });
-            let Ok((kept, written)) = copying.await else { return Err(QuarantineError::Changed) };
-            copy = kept;
-            if let Err(error) = written {
-                break Err(QuarantineError::Log(error));
-            }
-        };
-        if copied.is_err() {
-            // The next start removes any leftovers.
-            let _ = disk.blocking(DiskWork::Maintenance, move || copy.discard()).await;
-        }
-        copied
-    }
-
-    /// Returns the rest of the segment at `from`, or at the current log start offset if higher. A corrupt segment is
-    /// copied in full. A smaller chunk would end at an offset from a batch header, which may be corrupt and too high.
-    fn next_chunk(&self, from: Offset, start: CopyStart) -> Result<Option<Chunk>, QuarantineError> {
-        let replica = self.replica.lock();
-        let is_same = replica.truncations == start.truncations && replica.state.leader_epoch() == start.leader_epoch;
-        if !is_same || !matches!(replica.state.role(), ReplicaRole::Follower) {
-            return Err(QuarantineError::Changed);
-        }
-        let mut at = from.max(replica.log.log_start_offset());
-        while at < start.log_end_offset {
-            match replica.log.read(at, start.log_end_offset, usize::MAX, true) {
-                Ok(slice) if slice.slice.is_empty() => at = slice.next_offset.max(at.plus(1)),
-                Ok(LogSlice { slice, base_offset, next_offset, .. }) => {
-                    let bytes = slice.position..slice.position + slice.length;
-                    return Ok(Some(Chunk { base_offset, file: slice.file, bytes, next: next_offset.max(at.plus(1)) }));
-                }
-                Err(ReadError::Log(error)) if error.is_corruption() => {
-                    let (base_offset, file, next) = replica.log.segment_file(at);
-                    let next = next.unwrap_or(start.log_end_offset);
-                    return Ok(Some(Chunk { base_offset, file, bytes: 0..u64::MAX, next }));
-                }
-                Err(ReadError::Log(error)) => return Err(error.into()),
-                Err(ReadError::OutOfRange { .. }) => return Err(QuarantineError::Changed),
-            }
-        }
-        Ok(None)
     }
 }
 
@@ -233,21 +154,4 @@ impl Replica {
         };
         matches!(self.state.role(), ReplicaRole::Follower) && is_quarantining
     }
-}
-
-/// The state of the replica when a copy started. A truncation or a new leader epoch aborts the copy.
-#[derive(Clone, Copy)]
-struct CopyStart {
-    truncations: u64,
-    leader_epoch: LeaderEpoch,
-    log_end_offset: Offset,
-}
-
-/// A byte range of a segment file.
-struct Chunk {
-    base_offset: Offset,
-    file: File,
-    bytes: Range<u64>,
-    /// The offset at which the next chunk starts.
-    next: Offset,
 }

@@ -6,10 +6,15 @@
 
 use super::ReplicaManager;
 use crate::failure::METADATA_CHECKPOINT;
-use protocol::internal::MetadataCheckpoint;
+use protocol::internal::{MetadataCheckpoint, MetadataPosition};
 use storage::LogError;
 
 impl ReplicaManager {
+    /// Returns the position of the latest metadata on which the replicas may have acted.
+    pub fn metadata_position(&self) -> MetadataPosition {
+        self.context.image.position()
+    }
+
     /// Returns the newest checkpoint of all online log directories. An unreadable checkpoint counts as missing.
     pub fn read_metadata_checkpoint(&self) -> Option<MetadataCheckpoint> {
         let files = self.live_directories().filter_map(|(_, directory)| directory.disk.read(METADATA_CHECKPOINT).ok());

@@ -17,6 +17,7 @@
 use collections::SortedMap;
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset, MonotonicMillis};
+use protocol::internal::MetadataCheckpoint;
 use protocol::messages::BrokerHeartbeatRequest;
 
 /// The delay between two probes of a broker, in milliseconds.
@@ -170,7 +171,12 @@ impl BrokerSessions {
                 session.metadata_offset.max(Some(MetadataOffset(request.current_metadata_offset)));
             session.suspicion = Suspicion::None;
             session.dead = false;
-            session.may_be_ahead &= request.current_metadata_offset >= image.offset().0;
+            let field = request.unknown_tagged_fields.get(&MetadataCheckpoint::TAG);
+            session.may_be_ahead &= match field.and_then(|bytes| MetadataCheckpoint::decode(bytes)) {
+                Some(known) => !image.history().contains(known.position),
+                // The broker is of an earlier version.
+                None => request.current_metadata_offset >= image.offset().0,
+            };
         }
     }
 
@@ -275,10 +281,12 @@ impl BrokerSessions {
         Some(now.since(session.heartbeat_at?)).filter(|age_ms| *age_ms < self.timeout_ms)
     }
 
-    /// Returns whether the broker registered with an earlier controller, and has not yet reported a metadata offset that
+    /// Returns whether the broker registered with an earlier controller, and has not yet reported a metadata position that
     /// this one has. It may then know of records that a restore has lost.
     pub fn may_have_newer_metadata(&self, broker_id: BrokerId) -> bool {
-        self.by_broker.get(&broker_id).is_some_and(|session| session.may_be_ahead)
+        self.by_broker
+            .get(&broker_id)
+            .is_some_and(|session| runtime::mutated!("shrink-precedes-report-of-restore", session.may_be_ahead, false))
     }
 
     /// Returns whether every active broker has reported that it applied the record at `offset`

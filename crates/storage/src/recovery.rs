@@ -34,7 +34,7 @@ use crate::{
     offset_index::OffsetIndex,
     producer_state::ProducerState,
     segment::{Segment, corrupt, stem, suffixes},
-    stray::StrayCopy,
+    stray::{SegmentTail, StrayCopy},
 };
 use collections::SortedSet;
 use partition_metadata::PARTITION_METADATA;
@@ -188,16 +188,17 @@ fn load(loader: impl Fn() -> LogLoader) -> Result<LoadedLog, LogError> {
 async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogError> {
     let (disk, directory) = (&log.disk, &*log.directory);
     let failed = |error| LogError::io("truncate", directory, error);
-    let (mut files, mut bytes) = (Vec::new(), 0);
+    let mut tails = Vec::new();
     for (base, position) in &torn {
         let file = disk.open(&format!("{}.log", stem(directory, *base)), OpenMode::Existing).map_err(failed)?;
-        bytes += file.len().map_err(failed)? - position;
-        files.push((log.log_end_offset().max(*base), file, *position));
+        let bytes = *position..file.len().map_err(failed)?;
+        tails.push(SegmentTail { base_offset: log.log_end_offset().max(*base), file, bytes });
     }
-    match keep_as_stray(log.stray_copy(), files).await {
+    let copy = StrayCopy::new(log, tails);
+    match copy.write().await {
         // A node must start on a full disk.
         Err(error) if error.is_disk_full() => tracing::warn!(directory, %error, "no space to keep the torn tail"),
-        kept => kept?,
+        kept => drop(kept?),
     }
     // The active segment is cut last, so that the next start comes to the same result after a crash.
     for (base, _) in torn.iter().rev().filter(|(base, _)| *base > log.active().base_offset) {
@@ -206,19 +207,7 @@ async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogEr
     disk.sync_directory(directory).await.map_err(failed)?;
     log.active().file.truncate(log.active().size).map_err(failed)?;
     log.active().file.sync().await.map_err(failed)?;
-    Ok(bytes)
-}
-
-async fn keep_as_stray(mut copy: StrayCopy, files: Vec<(Offset, File, u64)>) -> Result<(), LogError> {
-    let copying = runtime::task::blocking(move || {
-        let copied = files.iter().try_for_each(|(offset, file, from)| copy.copy(*offset, file, *from..u64::MAX));
-        (copy, copied)
-    });
-    let (mut copy, mut copied) = copying.await.map_err(|error| LogError::io("copy", "a torn tail", error))?;
-    if copied.is_ok() {
-        copied = copy.finish().await;
-    }
-    copied.inspect_err(|_| drop(copy.discard()))
+    Ok(copy.size())
 }
 
 /// Deletes a segment's log file, indexes and producer snapshot.

@@ -1,146 +1,106 @@
 //! Quarantine: copies records that a log is about to lose into a separate directory.
 //!
 //! The directory is named like a stray log (`…-stray`), so no broker opens it. It holds segments without indexes, which
-//! `kafka-dump-log` can read. The caller decides what to copy.
+//! `kafka-dump-log` can read. The bytes are not verified.
 
-use crate::{error::LogError, recovery, segment::stem};
+use crate::{Log, directory, error::LogError, recovery, segment::stem};
 use protocol::ids::{Offset, TopicPartition};
-use runtime::disk::{Disk, File, OpenMode};
+use runtime::disk::{Disk, DiskWork, File, OpenMode};
 use std::{io, ops::Range};
 
 /// The size of the copy buffer.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// A quarantine copy that is being written to a `-stray` directory.
-#[derive(Debug)]
+/// The end of a segment file.
+#[derive(Clone)]
+pub(crate) struct SegmentTail {
+    /// The offset that names the copy.
+    pub base_offset: Offset,
+    pub file: File,
+    pub bytes: Range<u64>,
+}
+
+/// The end of a log, which can be copied without the log's lock.
 pub struct StrayCopy {
     disk: Disk,
-    /// A `-delete` name until the copy is complete, so that the next start removes an interrupted one.
-    directory: String,
-    final_name: String,
+    log_directory: String,
     partition: TopicPartition,
-    segment_bytes: u64,
-    /// The paths of the copied segments. `active` holds the open file and the size of the last one.
-    segments: Vec<String>,
-    active: Option<(File, u64)>,
+    tails: Vec<SegmentTail>,
+}
+
+impl Log {
+    /// Prepares a copy of the records from `offset` on. A damaged segment is copied in full.
+    pub fn stray_copy(&self, offset: Offset) -> StrayCopy {
+        let offset = offset.max(self.log_start_offset);
+        let tails = self.segments.iter().filter(|segment| segment.end_offset > offset).map(|segment| {
+            let is_partial = segment.base_offset < offset && segment.damage.is_empty();
+            let first = is_partial.then(|| segment.look_up(offset).ok()?.span).flatten();
+            let (base_offset, from) =
+                first.map_or((segment.base_offset, 0), |first| (first.base_offset.min(offset), first.position));
+            SegmentTail { base_offset, file: segment.file.clone(), bytes: from..segment.size }
+        });
+        StrayCopy::new(self, tails.collect())
+    }
 }
 
 impl StrayCopy {
-    /// Creates an empty copy. The first append creates its directory.
-    pub(crate) fn new(disk: &Disk, log_directory: &str, partition: TopicPartition, segment_bytes: u64) -> Self {
-        let final_name = crate::directory::stray_name(log_directory);
-        let directory = crate::directory::deleted_name(log_directory, runtime::rand::uuid());
-        Self { disk: disk.clone(), directory, final_name, partition, segment_bytes, segments: Vec::new(), active: None }
+    pub(crate) fn new(log: &Log, tails: Vec<SegmentTail>) -> Self {
+        Self { disk: log.disk.clone(), log_directory: log.directory.clone(), partition: log.partition, tails }
     }
 
-    /// Returns the name of the complete copy's directory.
-    pub fn final_name(&self) -> &str {
-        &self.final_name
+    /// Returns the number of bytes to copy.
+    pub(crate) fn size(&self) -> u64 {
+        self.tails.iter().map(|tail| tail.bytes.end - tail.bytes.start).sum()
     }
 
-    /// Appends raw log bytes that start at `base_offset`, without validating them. Blocks on disk I/O, and leaves a
-    /// reserve of free space.
+    /// Writes the copy durably, and returns the name of its directory. An empty copy creates none.
     ///
     /// # Errors
-    /// On an I/O error, or if the disk is nearly full.
-    pub fn append(&mut self, base_offset: Offset, bytes: &[u8]) -> Result<(), LogError> {
-        self.check_space(0)?;
-        if self.segments.is_empty() {
-            let created = self.disk.create_directory(&self.directory);
-            created.map_err(|error| LogError::io("create", &self.directory, error))?;
+    /// On an I/O error, or if the disk would be nearly full.
+    pub async fn write(&self) -> Result<String, LogError> {
+        // The next start removes a directory with this name, and so an interrupted copy.
+        let (disk, incomplete) =
+            (self.disk.clone(), directory::deleted_name(&self.log_directory, runtime::rand::uuid()));
+        let written = if self.size() == 0 { Ok(String::new()) } else { self.write_in(&incomplete).await };
+        if written.is_err() {
+            let _ = self.disk.blocking(DiskWork::Maintenance, move || directory::remove(&disk, &incomplete)).await;
         }
-        let (file, size) = match self.active.take() {
-            Some(active) => active,
-            None => {
-                // The copy of a corrupt segment must not overwrite the valid batches that were already copied from it.
-                let stem = stem(&self.directory, base_offset);
-                let path = match self.disk.exists(&format!("{stem}.log")) {
-                    true => format!("{stem}.{}.log", self.segments.len()),
-                    false => format!("{stem}.log"),
-                };
-                let file = self.create(&path)?;
-                self.segments.push(path);
-                (file, 0)
-            }
-        };
-        file.append(bytes).map_err(|error| LogError::io("append to", &self.directory, error))?;
-        self.active = Some((file, size + bytes.len() as u64));
-        Ok(())
+        written
     }
 
-    /// Appends a byte range of a file, like [`Self::append`]. A range that ends at `u64::MAX` extends to the end of the
-    /// file.
-    ///
-    /// # Errors
-    /// On an I/O error, or if the disk is nearly full.
-    pub fn copy(&mut self, base_offset: Offset, file: &File, bytes: Range<u64>) -> Result<(), LogError> {
-        // Roll only between calls, so that each file starts at a batch boundary.
-        let is_whole_file = bytes.end == u64::MAX;
-        // Kafka's tools read files of at most `i32::MAX` bytes.
-        let fits = |size: u64| size < self.segment_bytes && size + (bytes.end - bytes.start) <= i32::MAX as u64;
-        self.active = self.active.take().filter(|(_, size)| !is_whole_file && fits(*size));
-        for_each_chunk(file, bytes.start, bytes.end, |chunk| self.append(base_offset, chunk))?;
-        self.active = self.active.take().filter(|_| !is_whole_file);
-        Ok(())
-    }
-
-    /// Checks that the disk has space for `bytes` plus a reserve.
-    ///
-    /// # Errors
-    /// A `StorageFull` I/O error if it does not.
-    pub fn check_space(&self, bytes: u64) -> Result<(), LogError> {
-        match !crate::directory::has_room(&self.disk, bytes) {
-            true => Err(LogError::io("append to", &self.directory, io::ErrorKind::StorageFull.into())),
-            false => Ok(()),
+    async fn write_in(&self, incomplete: &str) -> Result<String, LogError> {
+        let failed = |error| LogError::io("write", incomplete, error);
+        check_space(&self.disk, self.size()).and_then(|()| self.disk.create_directory(incomplete)).map_err(failed)?;
+        for tail in self.tails.iter().filter(|tail| !tail.bytes.is_empty()).cloned() {
+            let (disk, path) = (self.disk.clone(), format!("{}.log", stem(incomplete, tail.base_offset)));
+            let copied = self.disk.blocking(DiskWork::Maintenance, move || tail.copy_to(&disk, &path)).await;
+            copied.flatten().map_err(failed)?.sync().await.map_err(failed)?;
         }
-    }
-
-    fn create(&self, path: &str) -> Result<File, LogError> {
-        self.disk.open(path, OpenMode::CreateNew).map_err(|error| LogError::io("create", path, error))
-    }
-
-    /// Makes the copy durable and marks it complete, so that it is kept across restarts.
-    ///
-    /// # Errors
-    /// On an I/O error.
-    pub async fn finish(&mut self) -> Result<(), LogError> {
-        if self.segments.is_empty() {
-            return Ok(());
-        }
-        self.active = None;
-        let failed = |error| LogError::io("sync", &self.directory, error);
-        for path in &self.segments {
-            self.disk.open(path, OpenMode::Existing).map_err(failed)?.sync().await.map_err(failed)?;
-        }
-        recovery::write_partition_metadata(&self.disk, &self.directory, self.partition).await?;
-        self.disk.rename(&self.directory, &self.final_name).map_err(failed)?;
-        self.disk.sync_directory("").await.map_err(failed)
-    }
-
-    /// Deletes the copy.
-    ///
-    /// # Errors
-    /// On an I/O error.
-    pub fn discard(self) -> Result<(), LogError> {
-        crate::directory::remove(&self.disk, &self.directory)
+        recovery::write_partition_metadata(&self.disk, incomplete, self.partition).await?;
+        let name = directory::stray_name(&self.log_directory);
+        self.disk.rename(incomplete, &name).map_err(failed)?;
+        self.disk.sync_directory("").await.map_err(failed)?;
+        Ok(name)
     }
 }
 
-/// Reads a file in chunks from `from` up to `to` or the end of the file, whichever comes first.
-fn for_each_chunk(
-    file: &File,
-    from: u64,
-    to: u64,
-    mut consume: impl FnMut(&[u8]) -> Result<(), LogError>,
-) -> Result<(), LogError> {
-    let failed = |error| LogError::io("read", "a segment", error);
-    let to = to.min(file.len().map_err(failed)?);
-    let (mut at, mut buffer) = (from, vec![0; CHUNK_BYTES]);
-    while at < to {
-        let length = (to - at).min(buffer.len() as u64) as usize;
-        file.read_exact_at(&mut buffer[..length], at).map_err(failed)?;
-        consume(&buffer[..length])?;
-        at += length as u64;
+impl SegmentTail {
+    /// Appends the bytes to the file at `path`, as far as the segment still has them. Blocks.
+    fn copy_to(mut self, disk: &Disk, path: &str) -> io::Result<File> {
+        let (copy, mut buffer) = (disk.open(path, OpenMode::Create)?, vec![0; CHUNK_BYTES]);
+        loop {
+            let wanted = (self.bytes.end - self.bytes.start).min(CHUNK_BYTES as u64) as usize;
+            let length = self.file.read_at(&mut buffer[..wanted], self.bytes.start)?;
+            if length == 0 {
+                return Ok(copy);
+            }
+            check_space(disk, 0)?;
+            copy.append(&buffer[..length])?;
+            self.bytes.start += length as u64;
+        }
     }
-    Ok(())
+}
+
+fn check_space(disk: &Disk, bytes: u64) -> io::Result<()> {
+    if directory::has_room(disk, bytes) { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
 }

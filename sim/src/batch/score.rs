@@ -190,7 +190,7 @@ mod tests {
     fn score(fails: impl Fn(u64, &str) -> bool) -> Scoreboard {
         let mut board = Scoreboard::new(
             ["a", "b", "c", "d"].map(String::from).into(),
-            Explorer::new(1.., Some(0)),
+            Explorer::new(1.., 0),
             Duration::from_secs(100),
         );
         while let Some(job) = board.next_job() {

@@ -65,6 +65,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "shrink-precedes-report-of-restore",
+        source: "KIP-497",
+        about: "after a restore of the quorum, a deposed leader removes its successor from the ISR",
+        expected: &["leader_is_complete"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "lease-never-expires",
         source: "KIP-392",
         about: "a follower that is cut off from its leader keeps its consumers",

@@ -18,9 +18,6 @@ use crate::{
 use collections::SortedMap;
 use std::iter::Peekable;
 
-/// By default, the percentage of runs that are branches grows by one with each so many runs, up to a limit. At first, a
-/// new seed finds more than a branch.
-const BRANCH_RAMP: (u64, u64) = (50, 30);
 /// The most branches in one lineage.
 const DEPTH_MAX: usize = 6;
 /// The number of runs that start before any result is needed, and the most by which a run may be ahead of an unfinished
@@ -41,7 +38,7 @@ struct BranchPoint {
 /// The state of a search.
 pub struct Explorer {
     seeds: Peekable<Box<dyn Iterator<Item = u64>>>,
-    branch_percent: Option<u64>,
+    branch_percent: u64,
     points: SortedMap<StateKind, SortedMap<u32, BranchPoint>>,
     /// The number of each unfinished run, by its source and seed.
     running: SortedMap<(String, u64), usize>,
@@ -53,8 +50,7 @@ pub struct Explorer {
 
 impl Explorer {
     /// Starts a search with one run for each seed. For a branch, the seed only chooses the state and the new steps.
-    /// Without `branch_percent`, branches become more frequent as the search goes on.
-    pub fn new(seeds: impl Iterator<Item = u64> + 'static, branch_percent: Option<u64>) -> Self {
+    pub fn new(seeds: impl Iterator<Item = u64> + 'static, branch_percent: u64) -> Self {
         let (points, running, finished) = Default::default();
         let seeds: Box<dyn Iterator<Item = u64>> = Box::new(seeds);
         Self { seeds: seeds.peekable(), branch_percent, points, running, finished, started: 0, counted: 0 }
@@ -69,8 +65,7 @@ impl Explorer {
             self.count(&job, &states);
         }
         self.seeds.next();
-        let percent = self.branch_percent.unwrap_or((self.started as u64 / BRANCH_RAMP.0).min(BRANCH_RAMP.1));
-        let branch = draws.chance("is-branch", 0, percent).then(|| self.branch(&draws)).flatten();
+        let branch = draws.chance("is-branch", 0, self.branch_percent).then(|| self.branch(&draws)).flatten();
         let job = branch.unwrap_or(SimJob { source: Lineage::default().to_string(), seed: draws.seed, mutant: None });
         self.running.insert((job.source.clone(), job.seed), self.started);
         self.started += 1;
@@ -116,7 +111,7 @@ mod tests {
 
     /// Runs a search in which only seed 3 reaches a rare state. Of `parallel` runs, the latest finishes first.
     fn search(parallel: usize) -> Vec<SimJob> {
-        let (mut explorer, mut all, mut running) = (Explorer::new(1..400, Some(10)), Vec::new(), Vec::new());
+        let (mut explorer, mut all, mut running) = (Explorer::new(1..400, 10), Vec::new(), Vec::new());
         loop {
             let started: Vec<_> = std::iter::from_fn(|| explorer.next_job()).take(parallel - running.len()).collect();
             running.extend(started.clone());

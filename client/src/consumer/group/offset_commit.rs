@@ -140,9 +140,9 @@ impl CommitTracker {
 struct Commit {
     number: u64,
     offsets: OffsetMap,
-    /// Whether the consumer was subscribed when the commit was created. Such a commit is not sent after it
-    /// unsubscribes.
-    from_member: bool,
+    /// If the consumer was subscribed when the commit was created: its incarnation, and the partitions of the commit
+    /// that it owned.
+    member: Option<(Incarnation, SortedSet<PartitionName>)>,
 }
 
 impl Consumer {
@@ -246,7 +246,10 @@ impl Shared {
         let mut state = self.state.lock();
         let group = state.group.as_mut().ok_or(CommitError::NoGroup)?;
         group.commits.last_number += 1;
-        Ok(Commit { number: group.commits.last_number, offsets, from_member: group.membership.is_subscribed() })
+        let membership = &group.membership;
+        let owned = membership.owned().iter().filter(|partition| offsets.contains_key(partition)).cloned();
+        let member = membership.is_subscribed().then(|| (membership.session().incarnation(), owned.collect()));
+        Ok(Commit { number: group.commits.last_number, offsets, member })
     }
 
     /// Commits the positions of these partitions, or of all, if auto-commit is enabled. A failure does not block the
@@ -269,12 +272,8 @@ impl Shared {
     async fn commit_with_retries(&self, commit: Commit, deadline: time::Instant) -> Result<(), CommitError> {
         let mut failures = 0u32;
         let mut last = None;
-        let (incarnation, owned) = self.ownership(&commit);
         loop {
             let error = match time::timeout_at(deadline, self.commit_once(&commit)).await {
-                Ok(Err(CommitError::StaleMemberEpoch)) if !self.still_owns(incarnation, &owned) => {
-                    return Err(CommitError::NotMember);
-                }
                 Ok(Err(error)) if error.is_retriable() && time::now() < deadline => error,
                 Ok(outcome) => return outcome,
                 Err(_) => return Err(last.unwrap_or_else(|| timeout_error(&commit))),
@@ -284,23 +283,6 @@ impl Shared {
             let backoff = self.options.retry_backoff.after(failures, rand::next());
             time::sleep_until(deadline.min(time::now() + backoff)).await;
         }
-    }
-
-    /// Returns the member's incarnation, and the partitions of the commit that the member owns.
-    fn ownership(&self, commit: &Commit) -> (Incarnation, SortedSet<PartitionName>) {
-        let mut state = self.state.lock();
-        let membership = &state.group().membership;
-        let owned = membership.owned().iter().filter(|partition| commit.offsets.contains_key(partition));
-        (membership.session().incarnation(), owned.cloned().collect())
-    }
-
-    /// Returns whether the member has kept these partitions in the same incarnation. Only then is a commit with a stale
-    /// member epoch retried with the new one (`isStaleEpochErrorAndValidEpochAvailable`). Otherwise the retry could
-    /// overwrite another member's commit.
-    fn still_owns(&self, incarnation: Incarnation, owned: &SortedSet<PartitionName>) -> bool {
-        let mut state = self.state.lock();
-        let membership = &state.group().membership;
-        membership.session().incarnation() == incarnation && owned.is_subset(membership.owned())
     }
 
     /// Sends a commit once, without the partitions that a later commit has superseded.
@@ -371,11 +353,16 @@ impl Shared {
 
 /// Returns the identity to commit with: the member's, or an anonymous one for manually assigned partitions.
 ///
-/// A member's commit is not sent after the consumer has left the group. An empty group accepts anonymous commits, so it
-/// could overwrite offsets that later members have committed.
+/// A member's commit is sent or retried only while the member has its partitions in the same incarnation
+/// (`isStaleEpochErrorAndValidEpochAvailable`). With a later identity, or with none, the coordinator would accept it,
+/// and it could overwrite the commit of another owner.
 fn sender(group: &super::GroupContext, commit: &Commit) -> Result<ConsumerGroupMetadata, CommitError> {
     let membership = &group.membership;
-    if commit.from_member && !membership.is_subscribed() {
+    if let Some((incarnation, owned)) = &commit.member
+        && !(membership.is_subscribed()
+            && membership.session().incarnation() == *incarnation
+            && owned.is_subset(membership.owned()))
+    {
         return Err(CommitError::NotMember);
     }
     if membership.is_stable() || !membership.is_subscribed() {
@@ -433,8 +420,8 @@ mod tests {
                 .map(|index| (PartitionName::new("t", PartitionIndex(*index)), committed.clone()))
                 .collect()
         };
-        let earlier = Commit { number: 1, offsets: offsets(&[0, 1]), from_member: true };
-        let later = Commit { number: 2, offsets: offsets(&[0]), from_member: true };
+        let earlier = Commit { number: 1, offsets: offsets(&[0, 1]), member: None };
+        let later = Commit { number: 2, offsets: offsets(&[0]), member: None };
         let mut commits = CommitTracker::default();
         assert_eq!(commits.start(&later), (offsets(&[0]), Ok(())));
         assert_eq!(commits.start(&earlier), (offsets(&[1]), Err(CommitError::Superseded)));

@@ -294,3 +294,19 @@ fn new_incarnation_registers_after_two_refused_connections_while_fencing_is_dela
         fixture.wait(PROBE_INTERVAL_MS);
     }
 }
+
+#[test]
+fn broker_may_have_newer_metadata_until_it_reports_position_of_this_log() {
+    let fixture = Fixture::with_brokers(&[], 1);
+    let mut sessions = BrokerSessions::new(TIMEOUT, true);
+    sessions.activate(&fixture.image, fixture.now);
+    let mut is_ahead_with = |known: MetadataCheckpoint| {
+        let request = fixture.heartbeat_request(1).with_unknown_tagged_field(MetadataCheckpoint::TAG, known.encode());
+        sessions.heartbeat(&fixture.image, &request, fixture.now);
+        sessions.may_have_newer_metadata(BrokerId(1))
+    };
+    let mut lost = fixture.image.checkpoint();
+    lost.position.term_id = Some(protocol::ids::TermId(0xdead));
+    assert!(is_ahead_with(lost), "the restored log has grown to the same offset");
+    assert!(!is_ahead_with(fixture.image.checkpoint()));
+}

@@ -76,7 +76,9 @@ impl Ledger {
             true => committed.log.at(batch.base_offset) != Some(batch),
             false => successor.is_none_or(|successor| successor.log.at(batch.base_offset) != Some(batch)),
         };
-        let lost: Vec<Batch> = own.log.between(own.log_start_offset, to).iter().filter(is_lost).copied().collect();
+        // Its retention may already have deleted batches that its successor never had.
+        let from = own.log_start_offset.min(committed.log.end());
+        let lost: Vec<Batch> = own.log.between(from, to).iter().filter(is_lost).copied().collect();
         let Some(first) = lost.first().map(|batch| batch.base_offset) else { return to };
         let followers = self.nodes.keys().filter(|id| committed.leader.is_none_or(|(leader, _)| leader != **id));
         let loss = self.losses.entry(tp).or_default();

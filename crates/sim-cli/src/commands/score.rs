@@ -41,9 +41,8 @@ pub struct ScoreArgs {
     #[arg(long, default_value = "1", value_parser = hexadecimal)]
     from: u64,
     /// The percentage of runs that branch from a rare state of an earlier run
-    /// (default: it grows from 0 to 30 over the first 1,500 runs)
-    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u64).range(..=100))]
-    branches: Option<u64>,
+    #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=100))]
+    branches: u64,
     /// Instead, draw the benchmark's mutants again, and print them for sim/src/mutants/benchmark.toml
     #[arg(long, conflicts_with_all = ["mutants", "cpu", "min", "from", "branches", "output"])]
     draw: bool,

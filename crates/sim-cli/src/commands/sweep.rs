@@ -84,10 +84,9 @@ pub struct SweepArgs {
     #[arg(long, value_parser = sim::mutants::resolve)]
     mutant: Option<String>,
     /// Without a scenario, the percentage of runs that branch from a rare state of an earlier run
-    /// (default: it grows from 0 to 30 over the first 1,500 runs)
-    #[arg(long, value_name = "PERCENT", conflicts_with_all = ["names", "command"],
+    #[arg(long, value_name = "PERCENT", default_value_t = 0, conflicts_with_all = ["names", "command"],
           value_parser = clap::value_parser!(u64).range(..=100))]
-    branches: Option<u64>,
+    branches: u64,
     /// Like --twice, for only one run in N
     #[arg(long, value_name = "N", conflicts_with_all = ["twice", "command"], value_parser = seed_count)]
     twice_every: Option<u64>,

@@ -11,7 +11,6 @@ use crate::{
     producer_state::ProducerState,
     recovery,
     segment::{BatchBoundary, BatchLookup, Segment, corrupt, stem, suffixes},
-    stray::StrayCopy,
 };
 use protocol::ids::{Offset, WallMillis};
 use runtime::disk::{File, OpenMode};
@@ -142,22 +141,14 @@ impl Log {
         Ok((active.file.clone(), end.position))
     }
 
-    /// Returns the base offset and the file of the segment that contains `offset`, and the base offset of the next
-    /// segment, if any.
-    pub fn segment_file(&self, offset: Offset) -> (Offset, File, Option<Offset>) {
-        let after = self.segments.partition_point(|segment| segment.base_offset <= offset);
-        let segment = &self.segments[after.saturating_sub(1)];
-        (segment.base_offset, segment.file.clone(), self.segments.get(after).map(|next| next.base_offset))
+    /// Returns the base offset of the active segment.
+    pub fn active_base_offset(&self) -> Offset {
+        self.active().base_offset
     }
 
     /// Returns the total size in bytes of the segments that end after `offset`.
     pub fn size_from(&self, offset: Offset) -> u64 {
         self.segments.iter().filter(|segment| segment.end_offset > offset).map(|segment| segment.size).sum()
-    }
-
-    /// Returns an empty `-stray` copy, to preserve records that this log is about to lose.
-    pub fn stray_copy(&self) -> StrayCopy {
-        StrayCopy::new(&self.disk, &self.directory, self.partition, self.config.segment_bytes)
     }
 
     /// Deletes all records and restarts the log at `offset`, for example on a follower whose log ends below the

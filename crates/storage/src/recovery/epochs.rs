@@ -2,7 +2,10 @@
 //! gaps.
 
 use crate::leader_epochs::LeaderEpochs;
-use protocol::{ids::Offset, record_batch::BatchHeader};
+use protocol::{
+    ids::{LeaderEpoch, Offset},
+    record_batch::BatchHeader,
+};
 
 /// Assigns the epochs that start in the offset gap between `from` and this batch. The gap may have held the first batch
 /// of an epoch, so the checkpoint's start offset is used unless a batch contradicts it. Too high a start offset would
@@ -28,23 +31,15 @@ pub(super) fn assign_epochs_in_gap(
             && entry.start_offset <= header.base_offset
             && entry.leader_epoch <= header.leader_epoch
     });
-    for entry in within {
-        if epochs.latest().is_none_or(|latest| entry.leader_epoch > latest.leader_epoch) {
-            epochs.assign(entry.leader_epoch, entry.start_offset);
-        }
-    }
-    if is_damaged
-        && header.leader_epoch.0 >= 0
-        && epochs.latest().is_none_or(|latest| header.leader_epoch > latest.leader_epoch)
-    {
-        epochs.assign(header.leader_epoch, from);
+    within.for_each(|entry| assign_if_newer(epochs, entry.leader_epoch, entry.start_offset));
+    if is_damaged {
+        assign_if_newer(epochs, header.leader_epoch, from);
     }
 }
 
-/// Assigns the batch's leader epoch if it is newer than the latest entry.
-pub(super) fn assign_epoch(epochs: &mut LeaderEpochs, header: &BatchHeader) {
-    let newer = epochs.latest().is_none_or(|latest| header.leader_epoch > latest.leader_epoch);
-    if header.leader_epoch.0 >= 0 && newer {
-        epochs.assign(header.leader_epoch, header.base_offset);
+/// Assigns a leader epoch if it is newer than the latest entry.
+pub(super) fn assign_if_newer(epochs: &mut LeaderEpochs, leader_epoch: LeaderEpoch, start_offset: Offset) {
+    if leader_epoch.0 >= 0 && epochs.latest().is_none_or(|latest| leader_epoch > latest.leader_epoch) {
+        epochs.assign(leader_epoch, start_offset);
     }
 }

@@ -8,7 +8,7 @@
 
 use super::{
     LogLoader,
-    epochs::{assign_epoch, assign_epochs_in_gap},
+    epochs::{assign_epochs_in_gap, assign_if_newer},
 };
 use crate::{
     error::LogError,
@@ -66,9 +66,7 @@ impl LogLoader {
             self.segments.push(segment);
         }
         for entry in stored.iter().flat_map(|it| it.entries()).filter(|entry| entry.start_offset >= skipped.from) {
-            if self.epochs.latest().is_none_or(|latest| latest.leader_epoch < entry.leader_epoch) {
-                self.epochs.assign(entry.leader_epoch, entry.start_offset);
-            }
+            assign_if_newer(&mut self.epochs, entry.leader_epoch, entry.start_offset);
         }
         Ok(())
     }
@@ -220,7 +218,7 @@ impl LogLoader {
         skipped: &mut Skipped,
     ) {
         assign_epochs_in_gap(&mut self.epochs, stored, skipped.from, header, skipped.may_start_epoch);
-        assign_epoch(&mut self.epochs, header);
+        assign_if_newer(&mut self.epochs, header.leader_epoch, header.base_offset);
         *skipped = Skipped { from: header.next_offset(), may_start_epoch: false };
         segment.index_batch(header, self.config.index_interval_bytes);
         emit_recovered(self, header);
