@@ -159,10 +159,11 @@ impl GroupCoordinator {
     /// Returns the shard that coordinates `group`.
     ///
     /// # Errors
-    /// `COORDINATOR_NOT_AVAILABLE` if `__consumer_offsets` does not exist; `NOT_COORDINATOR` if this broker does not
-    /// lead the group's partition.
+    /// `NOT_COORDINATOR` if this broker does not lead the group's partition, also because it does not know
+    /// `__consumer_offsets` yet (`CoordinatorRuntime.contextOrThrow`). sarama retries that error of a JoinGroup, but not
+    /// `COORDINATOR_NOT_AVAILABLE`.
     pub fn shard_for(&self, image: &Image, group: &str) -> Result<Arc<Shard<GroupShard>>, ErrorCode> {
-        let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::NotCoordinator)?;
         let partition = partition_for(group, topic.partition_count());
         self.shards.shard(partition).ok_or(ErrorCode::NotCoordinator)
     }

@@ -157,6 +157,16 @@ pub(crate) async fn cluster(nodes: i32) -> Cluster {
 }
 
 #[test]
+fn broker_is_not_coordinator_before_it_knows_offsets_topic() {
+    run(30, || async {
+        let _cluster = cluster(1).await;
+        let connection = Cluster::connect(1).await;
+        assert_eq!(connection.call(&join("g", "")).await.unwrap().error_code, ErrorCode::NotCoordinator.code());
+        assert_eq!(fetch(&connection, "g", 0).await, Err(ErrorCode::NotCoordinator));
+    });
+}
+
+#[test]
 fn members_generation_and_offsets_survive_coordinator_failover() {
     run(31, || async {
         let mut cluster = cluster(3).await;
