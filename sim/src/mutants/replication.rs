@@ -68,7 +68,7 @@ pub const ALL: &[Mutant] = &[
         name: "shrink-precedes-report-of-restore",
         source: "KIP-497",
         about: "after a restore of the quorum, a deposed leader removes its successor from the ISR",
-        expected: &["leader_is_complete"],
+        expected: &["prefixes_agree", "leader_is_complete"],
         seeds_max: 1000,
     },
     Mutant {
