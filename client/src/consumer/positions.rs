@@ -250,9 +250,11 @@ impl SubscriptionState {
     fn set(&mut self, tp: &PartitionName, state: State) {
         self.last_token += 1;
         self.reloads += u64::from(state == State::Initializing);
-        let kept = self.partitions.remove(tp).map(|tracked| (tracked.is_paused, tracked.former));
-        let (is_paused, former) = kept.unwrap_or_default();
+        let kept = self.partitions.remove(tp).map(|tracked| (tracked.is_paused, tracked.former, tracked.reload));
+        let (is_paused, former, reload) = kept.unwrap_or_default();
+        let reload = if state == State::Initializing { self.reloads } else { reload };
         let tracked = PartitionState {
+            reload,
             token: FetchToken(self.last_token),
             state,
             is_busy: false,
@@ -305,6 +307,11 @@ impl SubscriptionState {
     /// Returns how many times a partition has been initialized from the group's committed offset.
     pub fn reloads(&self) -> u64 {
         self.reloads
+    }
+
+    /// Returns whether the partition was initialized again after [`Self::reloads`] returned `reloads`.
+    pub fn is_reloaded_since(&self, tp: &PartitionName, reloads: u64) -> bool {
+        self.partitions.get(tp).is_some_and(|tracked| tracked.reload > reloads)
     }
 
     /// Returns the offsets to commit: the position of every partition that has one, or had one before the offset reset

@@ -361,17 +361,19 @@ impl LogLoader {
             Marker::Compaction(state) => Some(*state),
             _ => None,
         });
+        let lacks_state = |segment: &Segment| {
+            let next = (segment.base_offset < active_base).then_some(segment.end_offset);
+            // Nothing that is derived depends on lost segments at the start, as it does not on deleted ones.
+            let is_lost_start = segment.base_offset == start && segment.size == 0 && next.is_some();
+            !segment.damage.is_empty() && !is_lost_start && !self.has_stored_state(segment, next)
+        };
         let log = Log {
             disk: self.disk.clone(),
             directory: self.directory.clone(),
             partition: self.partition,
             config: self.config.clone(),
             unconfirmed_batch: self.unconfirmed_batch(stored)?,
-            // Nothing that is derived depends on lost segments at the start, as it does not on deleted ones.
-            is_read_only: self
-                .segments
-                .iter()
-                .any(|it| !it.damage.is_empty() && (it.base_offset > start || it.size > 0 || start == active_base)),
+            is_read_only: self.segments.iter().any(lacks_state),
             hides_tail: self.hides_tail,
             segments: std::mem::take(&mut self.segments),
             log_start_offset: start,
@@ -406,7 +408,7 @@ impl LogLoader {
         log.mark_if_below_checkpoint()?;
         let indexed = log.check_not_read_only().and_then(|()| log.rebuild_transaction_indexes(self.now));
         match indexed.and_then(|()| log.restore_producers(self.now)) {
-            Err(error) if error.is_corruption() && (is_verified || log.is_read_only) => {
+            Err(error) if error.is_corruption() && (is_verified || log.is_damaged()) => {
                 self.dir_changed = true;
                 return log.make_read_only().and_then(|()| log.restore_deleted_producers(self.now));
             }
@@ -417,6 +419,10 @@ impl LogLoader {
         }
         if !self.is_clean {
             log.include_last_snapshots_in_next_flush(self.recovery_point)?;
+        }
+        if log.segments.iter().any(|segment| segment.size > 0 && !segment.damage.is_empty()) {
+            self.dir_changed = true;
+            return Marker::Unrecovered.create(&self.disk, &self.directory).map(drop);
         }
         if self.has(Marker::Unrecovered) {
             Marker::Unrecovered.remove(&self.disk, &self.directory)?;

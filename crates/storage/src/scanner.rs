@@ -236,16 +236,29 @@ impl SegmentScanner {
                 _ => return Ok(Some((header, Some(0)))),
             }
         }
-        for (byte, bit) in LENGTH_AT.chain([MAGIC_AT]).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
+        let stored_length = i32::from_be_bytes(stored[LENGTH_AT].try_into().expect("a length has four bytes"));
+        let with_length = |length: i32| {
             let mut bytes = stored;
-            bytes[byte] ^= 1 << bit;
-            let Some(header) = parse(&bytes) else { continue };
+            bytes[LENGTH_AT].copy_from_slice(&length.to_be_bytes());
+            bytes[MAGIC_AT] = 2;
+            parse(&bytes)
+        };
+        let mut lengths: Vec<i32> = (0..32).map(|bit| stored_length ^ (1 << bit)).chain([stored_length]).collect();
+        if let Some(header) = with_length((HEADER_BYTES - LENGTH_AT.end) as i32) {
+            // The batch may also end where the next base offset stands. Only its own CRC decides that.
+            let next = header.next_offset().0.to_be_bytes();
+            let rest = self.bytes(position + LENGTH_AT.end as u64..position + room.min(ONE_BIT_BYTES_MAX))?;
+            lengths.extend(rest.windows(8).zip(0..).filter(|(bytes, _)| *bytes == next).map(|(_, at)| at).take(32));
+        }
+        for header in lengths.into_iter().filter_map(with_length) {
             let end = position + header.size() as u64;
-            let is_boundary = byte == MAGIC_AT || end == self.size || self.reader.has_header_at(end)?;
-            let is_shorter = BatchHeader::parse(&stored).is_ok_and(|stored| header.size() < stored.size());
+            let is_boundary =
+                header.batch_length == stored_length || end == self.size || self.reader.has_header_at(end)?;
+            let is_shorter = header.batch_length < stored_length;
             if is_boundary
                 && self.reader.check_crc(position, &header)?.is_ok()
-                && (!is_shorter || self.is_whole(position, &header)?)
+                && (!is_shorter && (header.batch_length ^ stored_length).count_ones() <= 1
+                    || self.is_whole(position, &header)?)
             {
                 return Ok(Some((header, Some(0))));
             }

@@ -143,6 +143,8 @@ struct Commit {
     /// If the consumer was subscribed when the commit was created: its incarnation, and the partitions of the commit
     /// that it owned.
     member: Option<(Incarnation, SortedSet<PartitionName>)>,
+    /// [`Consumer::position_reloads`] at that time.
+    reloads: u64,
 }
 
 impl Consumer {
@@ -244,12 +246,13 @@ impl Shared {
 
     fn new_commit(&self, offsets: OffsetMap) -> Result<Commit, CommitError> {
         let mut state = self.state.lock();
+        let reloads = state.positions.reloads();
         let group = state.group.as_mut().ok_or(CommitError::NoGroup)?;
         group.commits.last_number += 1;
         let membership = &group.membership;
         let owned = membership.owned().iter().filter(|partition| offsets.contains_key(partition)).cloned();
         let member = membership.is_subscribed().then(|| (membership.session().incarnation(), owned.collect()));
-        Ok(Commit { number: group.commits.last_number, offsets, member })
+        Ok(Commit { number: group.commits.last_number, offsets, member, reloads })
     }
 
     /// Commits the positions of these partitions, or of all, if auto-commit is enabled. A failure does not block the
@@ -291,6 +294,11 @@ impl Shared {
         let broker = coordinator::ensure_known(self).await?;
         let (sender, (offsets, left_out)) = {
             let mut state = self.state.lock();
+            // A partition that has left and returned may have had another owner in between.
+            let mut owned = commit.member.iter().flat_map(|(_, owned)| owned);
+            if owned.any(|partition| state.positions.is_reloaded_since(partition, commit.reloads)) {
+                return Err(CommitError::RebalanceInProgress);
+            }
             let group = state.group();
             (sender(group, commit)?, group.commits.start(commit))
         };
@@ -420,8 +428,8 @@ mod tests {
                 .map(|index| (PartitionName::new("t", PartitionIndex(*index)), committed.clone()))
                 .collect()
         };
-        let earlier = Commit { number: 1, offsets: offsets(&[0, 1]), member: None };
-        let later = Commit { number: 2, offsets: offsets(&[0]), member: None };
+        let earlier = Commit { number: 1, offsets: offsets(&[0, 1]), member: None, reloads: 0 };
+        let later = Commit { number: 2, offsets: offsets(&[0]), member: None, reloads: 0 };
         let mut commits = CommitTracker::default();
         assert_eq!(commits.start(&later), (offsets(&[0]), Ok(())));
         assert_eq!(commits.start(&earlier), (offsets(&[1]), Err(CommitError::Superseded)));

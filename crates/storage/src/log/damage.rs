@@ -72,7 +72,6 @@ pub struct SegmentScrub {
     indexed: Option<Vec<u64>>,
     /// The bytes that are already known to be damaged.
     damaged: Vec<Range<u64>>,
-    is_read_only: bool,
     epochs: LeaderEpochs,
 }
 
@@ -102,7 +101,7 @@ impl SegmentScrub {
             indexed,
             epochs: self.epochs,
             are_epochs_current: true,
-            rejected: if self.is_read_only { self.damaged } else { Vec::new() },
+            rejected: self.damaged,
             synced_below: end,
             following: None,
         };
@@ -201,7 +200,6 @@ impl Log {
             gap_index: segment.gap_index.clone(),
             indexed: segment.offset_index.positions(),
             damaged: segment.damage.iter().map(|damage| damage.positions.clone()).collect(),
-            is_read_only: self.is_read_only,
             epochs: self.epochs.clone(),
         })
     }

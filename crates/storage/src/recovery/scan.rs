@@ -50,7 +50,10 @@ impl LogLoader {
             let mut segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
             let size = segment.size;
             let is_torn = self.scan_segment(&mut segment, next, stored, &mut skipped)?;
-            self.discard_transaction_index(&mut segment);
+            match !is_torn && !segment.damage.is_empty() && self.has_stored_state(&segment, next) {
+                true => self.open_transaction_index(&mut segment)?,
+                false => self.discard_transaction_index(&mut segment),
+            }
             if is_torn {
                 self.torn.extend((segment.size < size).then_some((*base, segment.size)));
                 self.torn.extend(bases[at + 1..].iter().map(|later| (*later, 0)));
@@ -69,6 +72,13 @@ impl LogLoader {
             assign_if_newer(&mut self.epochs, entry.leader_epoch, entry.start_offset);
         }
         Ok(())
+    }
+
+    /// Returns whether the stored transaction index and producer snapshot can stand in for the damaged batches of a
+    /// segment, which the one at `next` follows. They were synced with it, and its last batch ties them to it.
+    pub(super) fn has_stored_state(&self, segment: &Segment, next: Option<Offset>) -> bool {
+        next.is_some_and(|next| next <= self.synced_below)
+            && segment.damage.iter().all(|it| it.positions.end < segment.size)
     }
 
     /// Returns whether a segment may start at `base` after the batches of `previous`. A gap between them is rejected if

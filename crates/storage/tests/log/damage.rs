@@ -206,6 +206,31 @@ fn flipped_bit_damages_only_its_batch_above_recovery_point() {
     with_logs(3, |log| flip_each_bit(log, When::AboveRecoveryPoint));
 }
 
+#[test]
+fn destroyed_length_hides_no_batch_above_recovery_point() {
+    with_logs(3, |log| async move {
+        for length in [0x0300_0057, 0x54, -1] {
+            let mut bytes = log.segment(2);
+            bytes[BATCH_BYTES + 8..][..4].copy_from_slice(&i32::to_be_bytes(length));
+            log.check(When::AboveRecoveryPoint, 2, Some(&bytes), 0, &format!("length {length}")).await;
+        }
+    });
+}
+
+#[test]
+fn log_stays_writable_when_recovery_finds_damage_before_producer_snapshot() {
+    with_logs(3, |original| async move {
+        let (segment, bytes) = original.flipped(4, 9 * 8);
+        let (log, _) = original.open_damaged(When::CleanStart, segment, Some(&bytes)).await;
+        let disk = log.disk().clone();
+        gregor_storage::directory::mark_unrecovered(&disk, log.directory()).expect("disk is healthy");
+        close(log).await;
+        let log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
+        assert_eq!((log.damage(), log.is_read_only()), (vec![original.offsets_of(4..5)], false));
+        assert_eq!(log.producers(), &original.model.producers());
+    });
+}
+
 /// Returns each segment with each of its sectors zeroed, and the position of that sector.
 fn zeroed_sectors(log: &Original) -> impl Iterator<Item = (usize, usize, Vec<u8>)> {
     let positions = (0..log.per_segment * BATCH_BYTES).step_by(SECTOR_BYTES);
