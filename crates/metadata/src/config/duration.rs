@@ -1,20 +1,24 @@
 //! Pure. Parses durations: gregor's syntax for options and scenarios, and the ISO 8601 syntax that Kafka uses.
 
 use jiff::{
-    SignedDuration,
+    SignedDuration, SpanRelativeTo,
     fmt::{friendly, temporal},
 };
 use std::time::Duration;
 
-/// Parses a duration such as `300ms`, `1.5s`, `2 minutes` or `1h30m`. The largest unit is the hour.
+/// Parses a duration such as `300ms`, `1.5s`, `2 minutes`, `1h30m`, `7d` or, as in Kafka, `PT45S`. A day has 24 hours,
+/// and the largest unit is the week.
 ///
 /// # Errors
 /// Returns a message for the user if the text is not a duration, or not a whole number of milliseconds.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let parsed = friendly::SpanParser::new().parse_unsigned_duration(text).ok();
+    let parser = friendly::SpanParser::new();
+    let with_days = || parser.parse_span(text).ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok();
+    let parsed = parser.parse_duration(text).ok().or_else(with_days).or_else(|| parse_iso8601(text));
     let duration = parsed
+        .and_then(|duration| Duration::try_from(duration).ok())
         .filter(|duration| u64::try_from(duration.as_millis()).is_ok())
-        .ok_or_else(|| format!("invalid duration '{text}': expected a value such as 300ms, 10s, 2m or 1h30m"))?;
+        .ok_or_else(|| format!("invalid duration '{text}': expected a value such as 300ms, 10s, 2m, 1h30m or 7d"))?;
     if !duration.subsec_nanos().is_multiple_of(1_000_000) {
         return Err(format!("invalid duration '{text}': expected a whole number of milliseconds"));
     }
@@ -61,13 +65,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn duration_has_units_from_milliseconds_to_hours() {
+    fn duration_has_units_from_milliseconds_to_weeks() {
         for (text, millis) in
             [("0s", 0), ("300ms", 300), ("1.5s", 1_500), ("2m", 120_000), ("2 minutes", 120_000), ("1h30m", 5_400_000)]
         {
             assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");
         }
-        for invalid in ["", "10", "soon", "-1s", "1d", "18446744073709551615s", "18446744073709551615h"] {
+        for (text, hours) in [("1d12h", 36), ("2 days", 48), ("1w", 168), ("P1DT2H", 26)] {
+            assert_eq!(parse(text), Ok(Duration::from_secs(hours * 3_600)), "{text}");
+        }
+        for invalid in
+            ["", "10", "soon", "-1s", "-1d", "-PT1S", "1mo", "18446744073709551615s", "18446744073709551615h"]
+        {
             let message = parse(invalid).expect_err(invalid);
             assert!(message.contains("expected a value such as 300ms"), "{message}");
         }
