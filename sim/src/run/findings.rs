@@ -8,6 +8,7 @@ use crate::{
     ledger::Ledger,
     recording::causes::{Acknowledgement, Causes, FaultSpan, Leadership, PartitionCauses, Removal, RemovalCause},
 };
+use OutcomeName::{AbortedReads, Duplicated, Expired, Lost, Reordered, Skipped, Torn, Unread};
 use client::{PartitionName, producer::Acks};
 use collections::SortedMap;
 use history::{
@@ -45,6 +46,10 @@ struct Affected<'a> {
     count: usize,
     /// All partitions, as `orders-0` or `orders-0 and 2 more partitions`.
     place: String,
+    /// The group that missed the first record, unless a consumer without a group did.
+    group: Option<&'a str>,
+    /// That application, as the subject of a sentence.
+    reader: String,
 }
 
 /// Completes "while it ...", for a fault that lets a leader go on acknowledging.
@@ -61,7 +66,6 @@ fn condition_under(fault: &FaultSpan) -> Option<&'static str> {
 impl Explainer<'_> {
     /// Returns a finding for each outcome that needs an explanation, the most serious first.
     pub fn findings(&self, measured: &Measurements, offline: &[OfflinePartition]) -> Vec<Finding> {
-        use OutcomeName::{AbortedReads, Duplicated, Expired, Lost, Reordered, Skipped, Torn, Unread};
         let of_records = |name| self.of_records(name, measured);
         let all = [
             of_records(Lost),
@@ -81,7 +85,14 @@ impl Explainer<'_> {
         all.into_iter().flatten().filter(|finding| measured.outcomes.get(finding.outcome).is_some()).collect()
     }
 
-    fn seconds(&self, at: u64) -> f64 {
+    /// Returns a finding about one moment, without a partition or a node.
+    fn finding(&self, outcome: OutcomeName, at: u64, summary: String, cause: String) -> Finding {
+        let at_seconds = self.seconds(at);
+        Finding { outcome, summary, cause, partition: String::new(), node: None, from_seconds: at_seconds, at_seconds }
+    }
+
+    /// Converts a virtual time to seconds since the start of the timeline.
+    pub fn seconds(&self, at: u64) -> f64 {
         at.saturating_sub(self.began_at) as f64 / 1e9
     }
 
@@ -107,35 +118,32 @@ impl Explainer<'_> {
             _ => format!("{name} and {others} more {}", plural(others, "partition", "partitions")),
         };
         let tp = self.ledger.resolve_topic_id(&most[0].partition).by_id();
-        Some(Affected { name, tp, records: most, count: records.len(), place })
+        let (group, reader) = match &most[0].reader {
+            Some(Application::Group(group)) => (Some(group.as_str()), format!("Group {group}")),
+            _ => (None, "A consumer".into()),
+        };
+        Some(Affected { name, tp, records: most, count: records.len(), place, group, reader })
     }
 
     /// Explains an outcome that counts records or transactions, unless it is 0.
     fn of_records(&self, outcome: OutcomeName, measured: &Measurements) -> Option<Finding> {
         let count = measured.outcomes.get(outcome).filter(|count| *count > 0)? as usize;
-        let (one, many) = match outcome {
-            OutcomeName::Lost => ("acknowledged record{} was lost", "acknowledged records{} were lost"),
-            OutcomeName::Torn => ("transaction{} is only partly visible", "transactions{} are only partly visible"),
-            OutcomeName::AbortedReads => (
-                "record{} reached a read_committed consumer without a commit",
-                "records{} reached a read_committed consumer without a commit",
-            ),
-            OutcomeName::Expired => {
-                ("record{} was deleted before it was read", "records{} were deleted before they were read")
+        let word = |one, many| plural(count, one, many);
+        let records = word("record", "records");
+        let (noun, predicate) = match outcome {
+            Lost => (word("acknowledged record", "acknowledged records"), word("was lost", "were lost")),
+            Torn => (word("transaction", "transactions"), word("is only partly visible", "are only partly visible")),
+            AbortedReads => (records, "reached a read_committed consumer without a commit"),
+            Expired => (records, word("was deleted before it was read", "were deleted before they were read")),
+            Skipped => (records, word("was passed but never processed", "were passed but never processed")),
+            Unread => (records, word("was never read", "were never read")),
+            Duplicated => {
+                (word("extra copy of a record", "extra copies of records"), word("is in the log", "are in the log"))
             }
-            OutcomeName::Skipped => {
-                ("record{} was passed but never processed", "records{} were passed but never processed")
-            }
-            OutcomeName::Unread => ("record{} was never read", "records{} were never read"),
-            OutcomeName::Duplicated => {
-                ("extra copy of a record{} is in the log", "extra copies of records{} are in the log")
-            }
-            _ => ("record{} is behind a later one", "records{} are behind later ones"),
+            _ => (records, word("is behind a later one", "are behind later ones")),
         };
-        let summary = |place: &str| format!("{count} {}.", plural(count, one, many).replace("{}", place));
-        let (partition, node, cause) = (String::new(), None, self.why_broken());
-        let finding =
-            Finding { outcome, summary: summary(""), cause, partition, node, from_seconds: 0., at_seconds: 0. };
+        let summary = |place: &str| format!("{count} {noun}{place} {predicate}.");
+        let finding = self.finding(outcome, self.began_at, summary(""), self.why_broken());
         // Only the offsets of a transaction have no record.
         let Some(affected) = self.affected(measured.affected.get(&outcome)?) else { return Some(finding) };
         let first = affected.records[0];
@@ -150,14 +158,12 @@ impl Explainer<'_> {
             first.transaction.is_some() && !self.ledger.has_loss(affected.tp) && measured.outcomes.offline == Some(0)
         };
         let cause = match outcome {
-            OutcomeName::Lost if !is_aborted() => return Some(self.loss(&affected, finding)),
-            OutcomeName::Expired => return Some(self.expiry(&affected, finding)),
-            OutcomeName::Skipped => self.why_skipped(&affected, measured.outcomes.lost.unwrap_or(0) as usize),
-            OutcomeName::Unread => self.why_unread(&affected, measured),
-            OutcomeName::Duplicated => self.why_retried(&affected, "The producer retried a write that had succeeded."),
-            OutcomeName::Reordered => {
-                self.why_retried(&affected, "A later request overtook one that failed or was delayed.")
-            }
+            Lost if !is_aborted() => return Some(self.loss(&affected, finding)),
+            Expired => return Some(self.expiry(&affected, finding)),
+            Skipped => self.why_skipped(&affected, measured.outcomes.lost.unwrap_or(0) as usize),
+            Unread => self.why_unread(&affected, measured),
+            Duplicated => self.why_retried(&affected, "The producer retried a write that had succeeded."),
+            Reordered => self.why_retried(&affected, "A later request overtook one that failed or was delayed."),
             _ => return Some(finding),
         };
         Some(Finding { cause, ..finding })
@@ -178,16 +184,8 @@ impl Explainer<'_> {
         cause.to_owned()
     }
 
-    /// Returns the application that missed the first record, as the subject of a sentence.
-    fn reader_of(affected: &Affected<'_>) -> String {
-        match &affected.records[0].reader {
-            Some(Application::Group(group)) => format!("Group {group}"),
-            _ => "A consumer".into(),
-        }
-    }
-
     fn expiry(&self, expired: &Affected<'_>, finding: Finding) -> Finding {
-        let reader = Self::reader_of(expired);
+        let reader = &expired.reader;
         let times = || expired.records.iter().filter_map(|record| self.causes.deleted_at(self.ledger, record));
         let Some((first, last)) = times().min().zip(times().max()) else {
             let cause = match expired.records[0].known_offset().is_some() && self.ledger.cleaned(expired.tp).is_some() {
@@ -207,19 +205,15 @@ impl Explainer<'_> {
     }
 
     fn why_unread(&self, unread: &Affected<'_>, measured: &Measurements) -> String {
-        let (reader, record) = (Self::reader_of(unread), unread.records[0]);
+        let (reader, record) = (&unread.reader, unread.records[0]);
         let is_before = |first: Offset| record.known_offset().is_none_or(|offset| first <= offset);
-        let group = match &record.reader {
-            Some(Application::Group(group)) => group.as_str(),
-            _ => "",
-        };
         if self.ledger.open_transactions().any(|(tp, open)| tp == unread.tp && is_before(open.first_offset())) {
             format!("A transaction that never ends holds back every read_committed consumer. {}", self.why_broken())
         } else if measured.outcomes.offline != Some(0) {
             format!("{reader} cannot continue while its partition or its coordinator is offline.")
-        } else if !group.is_empty() && self.ledger.may_lack_position(group, unread.tp) {
+        } else if unread.group.is_some_and(|group| self.ledger.may_lack_position(group, unread.tp)) {
             format!("{reader} had no valid position. With auto.offset.reset=none, it then waits for an operator.")
-        } else if let Some(Finding { summary, cause, .. }) = self.slow_polls(Some(group)) {
+        } else if let Some(Finding { summary, cause, .. }) = unread.group.and_then(|it| self.slow_polls(Some(it))) {
             format!("{summary} {cause}")
         } else {
             format!("{reader} had not caught up long after the producers had stopped.")
@@ -254,7 +248,7 @@ impl Explainer<'_> {
             return self.why_broken();
         } else if self.ledger.deleted_below(affected.tp) > Offset::ZERO {
             "The group's position was deleted or its offsets had expired, so it restarted at the end."
-        } else if self.has_expired_offsets(affected) {
+        } else if affected.group.is_some_and(|group| self.ledger.has_deleted_offsets(group)) {
             "The group's offsets had expired, so it restarted at the end."
         } else if !self.ledger.are_offsets_durable() {
             "The group lost its committed offsets, and restarted at the end."
@@ -262,10 +256,6 @@ impl Explainer<'_> {
             "The group had no valid position, and restarted at the end."
         };
         cause.to_owned()
-    }
-
-    fn has_expired_offsets(&self, affected: &Affected<'_>) -> bool {
-        matches!(&affected.records[0].reader, Some(Application::Group(group)) if self.ledger.has_deleted_offsets(group))
     }
 
     fn loss(&self, lost: &Affected<'_>, mut finding: Finding) -> Finding {
@@ -375,9 +365,9 @@ impl Explainer<'_> {
             more => format!("{} and {more} more {} stay offline.", first.name, plural(more, "partition", "partitions")),
         };
         let changes = self.causes.partitions.get(&first.tp).map(|partition| &partition.leaderships);
-        let since = changes.and_then(|changes| changes.last()).map_or(0.0, |change| self.seconds(change.at));
-        let (outcome, cause, partition) = (OutcomeName::Offline, first.reason.clone(), first.name.to_string());
-        Some(Finding { outcome, summary, cause, partition, node: None, from_seconds: since, at_seconds: since })
+        let since = changes.and_then(|changes| changes.last()).map_or(self.began_at, |change| change.at);
+        let finding = self.finding(OutcomeName::Offline, since, summary, first.reason.clone());
+        Some(Finding { partition: first.name.to_string(), ..finding })
     }
 
     fn outage(&self, outcome: OutcomeName, outage: &Outage) -> Option<Finding> {
@@ -400,27 +390,17 @@ impl Explainer<'_> {
         let mut sentences = Vec::from_iter(trigger.map(|fault| self.describe_trigger(fault)));
         let held_back = self.open_transaction(tp, outage, trigger).filter(|_| !is_write);
         sentences.extend(self.why_unavailable(tp, changes, (is_write, *to), trigger, held_back));
-        Some(Finding {
-            outcome,
-            summary,
-            cause: sentences.join(" "),
-            partition: partition.to_string(),
-            node: changes[0].leader.map(|id| id.0),
-            from_seconds: self.seconds(*from),
-            at_seconds: self.seconds(*to),
-        })
+        let finding = self.finding(outcome, *from, summary, sentences.join(" "));
+        let node = changes[0].leader.map(|id| id.0);
+        Some(Finding { partition: partition.to_string(), node, at_seconds: self.seconds(*to), ..finding })
     }
 
     /// Names a fault, and those that started with it on other nodes.
     fn describe_trigger(&self, fault: &FaultSpan) -> String {
-        let together: Vec<&FaultSpan> = self.causes.faults.values().filter(|other| other.from == fault.from).collect();
-        let at = self.time(fault.from);
-        match together[..] {
-            [_] => format!("The fault at {at} was: {}.", fault.what),
-            _ => {
-                let all: Vec<&str> = together.iter().map(|one| one.what.as_str()).collect();
-                format!("The faults at {at} were: {}.", all.join("; "))
-            }
+        let together = self.causes.faults.values().filter(|other| other.from == fault.from);
+        match &Vec::from_iter(together.map(|other| other.what.as_str()))[..] {
+            [one] => format!("The fault at {} was: {one}.", self.time(fault.from)),
+            all => format!("The faults at {} were: {}.", self.time(fault.from), all.join("; ")),
         }
     }
 
@@ -461,19 +441,17 @@ impl Explainer<'_> {
         let elected = changes.windows(2).rfind(|pair| pair[0].leader != pair[1].leader).map(|pair| pair[1]);
         let shrunk = changes.windows(2).rfind(|pair| pair[1].in_sync < pair[0].in_sync).map(|pair| pair[1]);
         match (elected, shrunk) {
-            (Some(Leadership { at, leader: Some(leader), .. }), _) if at + REACTION_NS >= to => {
-                Some(format!("Broker {leader} became the leader at {}.", self.time(at)))
+            (Some(Leadership { at, leader: Some(leader), .. }), _) => {
+                let but = match is_write {
+                    _ if at + REACTION_NS >= to => "",
+                    _ if held_back.is_some() => return held_back,
+                    true if outlasted => ", but the producer waited for the old one until the fault ended",
+                    true => ", but the producer waited for the old one until its request timed out",
+                    false => ", but the consumer waited for the old one or for its group",
+                };
+                Some(format!("Broker {leader} became the leader at {}{but}.", self.time(at)))
             }
             _ if held_back.is_some() => held_back,
-            (Some(Leadership { at, leader: Some(leader), .. }), _) if is_write => Some(format!(
-                "Broker {leader} became the leader at {}, but the producer waited for the old one until {}.",
-                self.time(at),
-                if outlasted { "the fault ended" } else { "its request timed out" }
-            )),
-            (Some(Leadership { at, leader: Some(leader), .. }), _) => Some(format!(
-                "Broker {leader} became the leader at {}, but the consumer waited for the old one or for its group.",
-                self.time(at)
-            )),
             (_, Some(change)) if change.at + REACTION_NS >= to && last.in_sync < changes[0].in_sync => {
                 Some(format!("The leader waited for a follower, which left the ISR at {}.", self.time(change.at)))
             }

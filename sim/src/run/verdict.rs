@@ -51,11 +51,6 @@ impl Runner {
         outcome
     }
 
-    /// Converts a virtual time to seconds since the start of the timeline.
-    fn seconds(&self, at: u64) -> f64 {
-        at.saturating_sub(self.began_at) as f64 / 1e9
-    }
-
     /// Returns the leader changes of the scenario's topics, and those of all topics.
     pub(super) fn count_leader_changes(&self) -> (u64, u64) {
         let ledger = self.cluster.ledger();
@@ -103,7 +98,7 @@ impl Runner {
         let mut findings = explainer.findings(&measured, self.offline.as_deref().unwrap_or_default());
         findings.sort_by_key(|finding| judged.missed.iter().all(|missed| missed.name != finding.outcome));
         let seconds = |times: &mut dyn Iterator<Item = u64>| {
-            let mut all: Vec<f64> = times.map(|at| self.seconds(at)).collect();
+            let mut all: Vec<f64> = times.map(|at| explainer.seconds(at)).collect();
             all.sort_by(f64::total_cmp);
             all
         };

@@ -12,11 +12,6 @@ use protocol::{
 use scenario::{TimeSpan, Workload, WorkloadKind};
 
 impl Explainer<'_> {
-    fn finding_between(&self, outcome: OutcomeName, (from, to): (u64, u64), summary: String, cause: String) -> Finding {
-        let (from_seconds, at_seconds) = (self.seconds(from), self.seconds(to));
-        Finding { outcome, summary, cause, partition: String::new(), node: None, from_seconds, at_seconds }
-    }
-
     /// Explains the sends that failed for their size, or with them why too few records were `acknowledged`.
     pub(super) fn too_large(&self, acknowledged: u64) -> Option<Finding> {
         let all = &self.causes.too_large;
@@ -26,7 +21,7 @@ impl Explainer<'_> {
         let cause = format!("The first, for {partition}, was {}.", error.trim_end_matches('.'));
         let is_enough = self.scenario.expectation(OutcomeName::Acknowledged).min.is_none_or(|min| acknowledged >= min);
         let outcome = if is_enough { OutcomeName::Failed } else { OutcomeName::Acknowledged };
-        let finding = self.finding_between(outcome, (*first, *first), summary, cause);
+        let finding = self.finding(outcome, *first, summary, cause);
         Some(Finding { partition: partition.clone(), ..finding })
     }
 
@@ -48,7 +43,7 @@ impl Explainer<'_> {
                 TimeSpan(longest),
                 TimeSpan(allowed)
             );
-            Some(self.finding_between(OutcomeName::Rebalances, (first, first), summary, cause))
+            Some(self.finding(OutcomeName::Rebalances, first, summary, cause))
         })
     }
 
