@@ -22,10 +22,7 @@ use scenario::{
 };
 use std::{
     ops::Range,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -47,8 +44,6 @@ pub use scenario::{FailureKind, RunFailure};
 
 /// How long the cluster may take to start, and then the groups to form, in addition to the scenario's timeouts.
 const START_NS: u64 = 60_000_000_000;
-/// How long the faults may take to end. Some of them wait for several shutdowns.
-const FAULTS_END_WITHIN_NS: u64 = 180_000_000_000;
 /// A run is stuck if its thread polls no task for this long in real time.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -82,29 +77,27 @@ pub fn run(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
 /// Like [`run`], with a program under test. The program starts with the timeline and must finish successfully after the
 /// faults have ended.
 pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Option<ProgramUnderTest>) -> RunOutcome {
-    let (unchecked, external) = (options.unchecked, options.external);
     let recorder = options.record.then(Recording::recorder);
-    let traffic = (!options.measured_periods.is_empty()).then(|| TrafficMeter::new(options.measured_periods));
     let canary = options.canary.as_deref().and_then(simulation::canaries::find);
     let sim_options = simulation::SimOptions {
-        observe_network: options.record || traffic.is_some(),
-        mutant: options.mutant,
-        keep_lines: options.keep,
+        observe_network: options.record || !options.measured_periods.is_empty(),
+        mutant: options.mutant.clone(),
+        keep_lines: options.keep.clone(),
         buggify: scenario.stress,
         watchdog_timeout: STUCK_TIMEOUT,
         start_date_ms: options.start_date_ms,
         ..simulation::SimOptions::default()
     };
     // A panic ends the run without a result, but its time must be on the same clock as all others.
-    let began_at = Arc::new(AtomicU64::new(0));
+    let began_at = Arc::new(OnceLock::new());
     let run = simulation::run(seed, sim_options, {
         let (scenario, recorder, began_at) = (scenario.clone(), recorder.clone(), began_at.clone());
         move || {
             canary.into_iter().for_each(simulation::canaries::inject);
-            play(scenario, (recorder, traffic), (unchecked, began_at), (service, external))
+            play(scenario, options, service, recorder, began_at)
         }
     });
-    let began_at = began_at.load(Ordering::Relaxed);
+    let began_at = began_at.get().copied().unwrap_or(0);
     let outcome = run.result.unwrap_or_else(|failure| RunOutcome {
         failure: Some(runtime_failure(&failure, run.virtual_ns - began_at)),
         ..RunOutcome::default()
@@ -116,6 +109,7 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         }
         recording.take_entries()
     });
+    let owned = |(name, count): (&str, u64)| (name.to_owned(), count);
     RunOutcome {
         recorded: recorded.unwrap_or_default(),
         caveats: scenario.caveats(outcome.faults.keys(), &outcome.outcomes),
@@ -124,13 +118,8 @@ pub fn run_with(scenario: &Scenario, seed: u64, options: RunOptions, service: Op
         events: run.events,
         virtual_seconds: run.virtual_ns as f64 / 1e9,
         setup_seconds: began_at as f64 / 1e9,
-        reached: run
-            .reached
-            .into_iter()
-            .map(|(name, count)| (name.to_string(), count))
-            .chain(outcome.reached)
-            .collect(),
-        diverged: run.diverged.into_iter().map(|(name, count)| (name.to_string(), count)).collect(),
+        reached: run.reached.into_iter().map(owned).chain(outcome.reached).collect(),
+        diverged: run.diverged.into_iter().map(owned).collect(),
         kept: run.lines,
         ..outcome
     }
@@ -154,7 +143,6 @@ struct Runner {
     began_at: u64,
     schedule: Schedule<timeline::BegunFault>,
     operations: Vec<timeline::SentOperation>,
-    service: Option<ProgramUnderTest>,
     /// Why the cluster rejected the scenario.
     setup_error: Option<String>,
     /// The error that the program under test returned.
@@ -172,15 +160,17 @@ struct Runner {
 
 async fn play(
     scenario: Scenario,
-    (recorder, traffic): (Option<Recorder>, Option<TrafficMeter>),
-    (unchecked, began_at): (bool, Arc<AtomicU64>),
-    (service, external): (Option<ProgramUnderTest>, Option<Arc<dyn ServiceHarness>>),
+    options: RunOptions,
+    service: Option<ProgramUnderTest>,
+    recorder: Option<Recorder>,
+    began_at: Arc<OnceLock<u64>>,
 ) -> RunOutcome {
     let _logs = recorder.clone().map(logs::capture);
     let mut cluster = SimCluster::new(&scenario, recorder);
-    cluster.external = external.clone().map(|harness| harness as _);
+    cluster.external = options.external.clone().map(|harness| harness as _);
+    let traffic = (!options.measured_periods.is_empty()).then(|| TrafficMeter::new(options.measured_periods));
     cluster.shared().borrow_mut().traffic = traffic;
-    if unchecked {
+    if options.unchecked {
         cluster.shared().borrow_mut().checker.disable_checks();
     }
     if service.is_some() || scenario.service().is_some() {
@@ -192,16 +182,15 @@ async fn play(
         scenario,
         began_at: 0,
         operations: Vec::new(),
-        service,
         setup_error: None,
         program_error: None,
-        harness: external,
+        harness: options.external,
         service_result: None,
         leader_changes: None,
         recovery_time: Duration::ZERO,
         offline: None,
     };
-    let end = match runner.run_phases(&began_at).await {
+    let end = match runner.run_phases(service, &began_at).await {
         Ok(end) => end,
         Err(SetupError::TimedOut(why)) => RunEnd { unsettled: Some(why.into()), drained: false },
         Err(SetupError::Rejected(why)) => {
@@ -232,27 +221,31 @@ fn message_points() -> SortedMap<String, u64> {
 
 impl Runner {
     /// Starts the nodes and the clients, and plays the scenario. Stores the start of the timeline in `began_at`.
-    async fn run_phases(&mut self, began_at: &AtomicU64) -> Result<RunEnd, SetupError> {
+    async fn run_phases(
+        &mut self,
+        service: Option<ProgramUnderTest>,
+        began_at: &OnceLock<u64>,
+    ) -> Result<RunEnd, SetupError> {
         let limit = START_NS + self.allowance_ns();
         self.cluster.nodes().into_iter().for_each(|id| self.cluster.start(id));
         workloads::prepare(&mut self.cluster, &self.scenario, now_ns() + limit).await?;
         if self.scenario.service().is_some() {
             return Box::pin(self.run_with_service(began_at)).await;
         }
-        let running = self.start_clients(limit).await?;
-        self.begin_timeline(began_at);
-        Ok(self.run_with_clients(running).await)
-    }
-
-    /// Starts the clients, and waits up to `limit` nanoseconds for the groups that exist when the timeline starts.
-    async fn start_clients(&mut self, limit: u64) -> Result<RunningClients, SetupError> {
-        let running = workloads::start(&mut self.cluster, &self.scenario);
+        let mut running = workloads::start(&mut self.cluster, &self.scenario);
+        // The groups that exist when the timeline starts must have formed.
         runtime::select! {
-            () = running.groups_ready() => Ok(running),
+            () = running.groups_ready() => self.begin_timeline(began_at),
             () = sleep_until_ns(now_ns() + limit) => {
-                Err(SetupError::Rejected("a group did not form, or did not commit an offset for each partition".into()))
+                let why = "a group did not form, or did not commit an offset for each partition";
+                return Err(SetupError::Rejected(why.into()));
             }
         }
+        running.begin();
+        if let Some(service) = service {
+            running.start_service(&mut self.cluster, service);
+        }
+        Ok(self.run_with_clients(running).await)
     }
 
     /// Returns how much longer than with short timeouts each wait for a client may take, in nanoseconds.
@@ -260,9 +253,8 @@ impl Runner {
         self.cluster.ledger().failover_allowance
     }
 
-    fn begin_timeline(&mut self, began_at: &AtomicU64) {
-        self.began_at = now_ns();
-        began_at.store(self.began_at, Ordering::Relaxed);
+    fn begin_timeline(&mut self, began_at: &OnceLock<u64>) {
+        self.began_at = *began_at.get_or_init(now_ns);
         let shared = self.cluster.shared();
         let shared = &mut *shared.borrow_mut();
         shared.timeline.begin(self.began_at, &shared.checker.ledger);
@@ -274,11 +266,7 @@ impl Runner {
         }
     }
 
-    async fn run_with_clients(&mut self, mut running: RunningClients) -> RunEnd {
-        running.begin();
-        if let Some(service) = self.service.take() {
-            running.start_service(&mut self.cluster, service);
-        }
+    async fn run_with_clients(&mut self, running: RunningClients) -> RunEnd {
         self.run_timeline().await;
         if self.scenario.lasting_faults {
             self.check_under_lasting_faults(&running).await;
@@ -287,9 +275,11 @@ impl Runner {
             return RunEnd::default();
         }
         running.stop_operators();
-        let end = match self.heal().await {
-            Ok(()) => self.end(running).await,
-            Err(why) => RunEnd { unsettled: Some(why), drained: false },
+        let end = match self.check_end(running).await {
+            Err(None) => RunEnd::default(),
+            ended => {
+                RunEnd { unsettled: ended.err().flatten(), drained: self.offline.as_ref().is_some_and(Vec::is_empty) }
+            }
         };
         if !self.has_violation() && end.unsettled.is_none() {
             observe::emit(|| ClusterEvent::Settled);
@@ -302,7 +292,7 @@ impl Runner {
     /// # Errors
     /// Names a fault that does not end in time, for example because a node does not shut down.
     async fn heal(&mut self) -> Result<(), String> {
-        let deadline = now_ns() + FAULTS_END_WITHIN_NS + self.allowance_ns() + self.work_left_ns();
+        let deadline = self.schedule.healing_deadline(now_ns()) + self.allowance_ns();
         if self.scenario.budget() == Budget::Edge && !self.scenario.changes_replicas() {
             self.cluster.reap_exited();
             self.cluster.lose_nodes();

@@ -5,10 +5,14 @@ use crate::{
     Step, TimeSpan,
     condition::{Measure, StepCondition},
     external::ServiceProgress,
+    rolling_restart::RollingRestart,
 };
 
 /// The interval at which conditions are polled, and at which a fault that is slow to end is asked again.
 pub const TICK_NS: u64 = 50_000_000;
+/// How long the faults may take to end, in addition to the work of rolling restarts. Some of them wait for several
+/// shutdowns, each of which may take 30 s.
+const FAULTS_END_WITHIN_NS: u64 = 180_000_000_000;
 
 /// Returns the current value of what a condition tests, or `None` if its partition does not exist.
 pub type Measurer<'a> = &'a dyn Fn(&Measure) -> Option<i64>;
@@ -24,6 +28,12 @@ pub struct OmittedStep {
     pub is_optional: bool,
     /// A sentence that names the step, and ends with the reason.
     pub description: String,
+}
+
+/// What a player keeps of a fault that it has begun.
+pub trait PlayedFault {
+    /// Returns the state of a rolling restart, which does its work while the player tries to end it.
+    fn roll(&mut self) -> Option<&mut RollingRestart>;
 }
 
 /// A fault in progress.
@@ -47,8 +57,8 @@ struct Trigger {
     armed_at: u64,
     next_at: Option<u64>,
     last_due_at: Option<u64>,
-    /// How many of its faults have ended.
-    ended: i64,
+    /// Whether one of its faults has ended.
+    has_ended: bool,
 }
 
 /// The state of a timeline. `F` is a fault that the player has begun.
@@ -66,18 +76,13 @@ fn holds(condition: &mut StepCondition, measure: Measurer<'_>) -> bool {
     condition.holds(measure(&condition.measure))
 }
 
-impl<F> Schedule<F> {
+impl<F: PlayedFault> Schedule<F> {
     /// Starts a timeline of this length.
     pub fn new(steps: Vec<Step>, began_at: u64, length: TimeSpan) -> Self {
         let trigger = |step: &Step| {
             let (condition, armed_at) = (step.when.clone(), began_at + step.written.at.map_or(0, TimeSpan::nanos));
-            Trigger {
-                next_at: condition.is_none().then_some(armed_at),
-                condition,
-                armed_at,
-                last_due_at: None,
-                ended: 0,
-            }
+            let next_at = condition.is_none().then_some(armed_at);
+            Trigger { condition, armed_at, next_at, last_due_at: None, has_ended: false }
         };
         let (triggers, ends_at) = (steps.iter().map(trigger).collect(), began_at + length.nanos());
         Self { steps, triggers, active: Vec::new(), omitted: Vec::new(), began_at, ends_at }
@@ -93,9 +98,13 @@ impl<F> Schedule<F> {
         self.active.iter().map(|active| &active.fault)
     }
 
-    /// Like [`Self::active`], to change them.
-    pub fn active_mut(&mut self) -> impl Iterator<Item = &mut F> {
-        self.active.iter_mut().map(|active| &mut active.fault)
+    fn rolls(&mut self) -> impl Iterator<Item = &mut RollingRestart> {
+        self.active.iter_mut().filter_map(|active| active.fault.roll())
+    }
+
+    /// Returns the time by which the faults in progress must have ended, if the player starts to end them now.
+    pub fn healing_deadline(&mut self, now: u64) -> u64 {
+        now + FAULTS_END_WITHIN_NS + self.rolls().map(|roll| roll.longest_ns()).sum::<u64>()
     }
 
     /// Returns the step with this index if the player must execute it now. Ask for each in order, after executing the
@@ -129,9 +138,7 @@ impl<F> Schedule<F> {
             active.ends_at.is_some_and(|ends_at| ends_at <= now)
                 || active.until.as_mut().is_some_and(|condition| holds(condition, measure))
         };
-        let ended: Vec<_> = self.active.extract_if(.., has_ended).collect();
-        ended.iter().for_each(|active| self.triggers[active.step].ended += 1);
-        ended
+        self.active.extract_if(.., has_ended).collect()
     }
 
     /// Returns all faults, which the player must end after the timeline.
@@ -141,8 +148,14 @@ impl<F> Schedule<F> {
 
     /// Takes back a fault that cannot end yet. It is due again after a tick.
     pub fn retry(&mut self, active: ActiveFault<F>, now: u64) {
-        self.triggers[active.step].ended -= 1;
         self.active.push(ActiveFault { ends_at: Some(now + TICK_NS), planned_end: None, ..active });
+    }
+
+    /// Notes that a fault of this step has ended, which may have held up a rolling restart. Call it after
+    /// [`Self::retry`] for the faults that were taken with it.
+    pub fn note_end(&mut self, step: usize, now: u64) {
+        self.triggers[step].has_ended = true;
+        self.rolls().for_each(|roll| roll.other_fault_ended(now));
     }
 
     /// Returns the conditions that steps and faults are waiting for.
@@ -182,9 +195,8 @@ impl<F> Schedule<F> {
         }
     }
 
-    /// Ends the timeline, and records each step that is still waiting. `what` has ended: `the timeline`. `work_left`
-    /// says what a fault that ends by itself, such as a rolling restart, is waiting for.
-    pub fn finish(&mut self, now: u64, what: &str, work_left: impl Fn(&F) -> Option<String>) {
+    /// Ends the timeline, and records each step that is still waiting. `what` has ended: `the timeline`.
+    pub fn finish(&mut self, now: u64, what: &str) {
         let never_held = |text: &Option<String>| text.as_ref().map(|text| format!("'{text}' never held"));
         let mut waiting = Vec::new();
         for (index, trigger) in self.triggers.iter().enumerate().filter(|(_, it)| it.last_due_at.is_none()) {
@@ -192,12 +204,12 @@ impl<F> Schedule<F> {
             let reason = never_held(&self.steps[index].written.when).filter(|_| is_polled);
             waiting.push((index, format!("did not happen: {}", reason.unwrap_or(format!("{what} ended first")))));
         }
-        for active in &self.active {
+        for active in &mut self.active {
             let Step { written, is_generated, .. } = &self.steps[active.step];
             // A fault that repeats until the timeline ends is cut short by design.
             let is_cut_short = active.planned_end.is_some_and(|end| end > now + TICK_NS) && written.every.is_none();
-            let reason = match work_left(&active.fault) {
-                _ if written.every.is_some() && self.triggers[active.step].ended > 0 => None,
+            let reason = match active.fault.roll().and_then(|roll| roll.work_left()) {
+                _ if written.every.is_some() && self.triggers[active.step].has_ended => None,
                 Some(work) if !is_generated => Some(format!("{what} ended {work}")),
                 _ if is_cut_short && !is_generated => {
                     Some(format!("{what} ended before the fault had lasted its duration"))
@@ -239,22 +251,31 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
+    impl PlayedFault for Option<RollingRestart> {
+        fn roll(&mut self) -> Option<&mut RollingRestart> {
+            self.as_mut()
+        }
+    }
+
     /// Plays a pause of node 1 with these keys for 10 s, while the high watermark is the number of whole seconds. Each
     /// fault begins `late` nanoseconds after it is due. Returns the starts and ends, and what was omitted.
-    fn play(keys: &str, late: u64, work_left: Option<&str>) -> (String, Vec<String>) {
+    fn play(keys: &str, late: u64, roll: Option<&RollingRestart>) -> (String, Vec<String>) {
         let step = format!("timeline = [{{ fault = 'pause', node = 1, {keys} }}]");
         let scenario = Scenario::parse(&format!("title = 't'\nduration = '10s'\ntopic = [{{ name = 'a' }}]\n{step}"));
         let scenario = scenario.unwrap();
         let (mut schedule, mut now, mut log) = (Schedule::new(scenario.steps(), 0, scenario.duration), 0, Vec::new());
         loop {
             let measure = move |_: &Measure| Some((now / SECOND) as i64);
-            log.extend(schedule.take_ended(now, &measure).iter().map(|_| format!("-{}", now as f64 / 1e9)));
+            for ended in schedule.take_ended(now, &measure) {
+                log.push(format!("-{}", now as f64 / 1e9));
+                schedule.note_end(ended.step, now);
+            }
             if schedule.take_due(0, now, &measure).is_some() {
                 log.push(format!("+{}", now as f64 / 1e9));
-                schedule.activate(0, (), now + late, &measure);
+                schedule.activate(0, roll.cloned(), now + late, &measure);
             }
             if schedule.is_over(now, None) {
-                schedule.finish(now, "the timeline", |()| work_left.map(String::from));
+                schedule.finish(now, "the timeline");
                 return (log.join(" "), schedule.omitted().iter().map(|it| it.description.clone()).collect());
             }
             now = schedule.next_wakeup(now);
@@ -278,7 +299,7 @@ mod tests {
 
     #[test]
     fn schedule_says_what_step_waits_for_when_timeline_ends() {
-        for (keys, work_left, expected) in [
+        for (keys, roll, expected) in [
             ("when = 'isr(a-0) >= 50'", None, "happen: 'isr(a-0) >= 50' never held"),
             ("when = 'isr(a-0) >= 9', after = '2s'", None, "happen: the timeline ended first"),
             ("at = '1s', until = 'isr(a-0) >= 50'", None, "finish: 'isr(a-0) >= 50' never held"),
@@ -287,9 +308,13 @@ mod tests {
                 None,
                 "finish: the timeline ended before the fault had lasted its duration",
             ),
-            ("at = '1s'", Some("early"), "finish: the timeline ended early"),
+            (
+                "at = '1s'",
+                Some(RollingRestart::new(vec![1], 0)),
+                "finish: the timeline ended after 0 of 1 restarts, while it waited for node 1 to be running",
+            ),
         ] {
-            assert_eq!(play(keys, 0, work_left).1, [format!("step 1 (pause of 1) did not {expected}")]);
+            assert_eq!(play(keys, 0, roll.as_ref()).1, [format!("step 1 (pause of 1) did not {expected}")]);
         }
     }
 

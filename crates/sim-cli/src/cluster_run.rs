@@ -27,8 +27,9 @@ use sim::{
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
+    sync::Arc,
 };
-use supervisor::{ClusterPlan, KafkaInstallation, PortChoice, SecurityFlags, TemporaryCluster};
+use supervisor::{ClusterPlan, EventPrinter, KafkaInstallation, PortChoice, SecurityFlags, TemporaryCluster};
 
 // Not a doc comment, which clap would show as the description of the command.
 #[derive(clap::Args)]
@@ -61,23 +62,16 @@ pub struct ClusterRunArgs {
     output: OutputFormat,
 }
 
-/// Prints the events of a run: to standard output, or to standard error if the output is JSON.
-#[derive(Clone, Copy)]
-struct EventLog {
-    format: OutputFormat,
-    /// The start of the timeline.
-    began_at: time::Instant,
-}
-
-impl EventLog {
-    fn print(self, kind: &str, detail: &str) {
-        let seconds = self.began_at.elapsed().as_secs_f64();
-        let line = format!("{seconds:>6.1}s  {kind:<11} {detail}");
-        match self.format {
+/// Prints the events of a timeline that starts now: to standard output, or to standard error if the output is JSON.
+fn event_printer(format: OutputFormat) -> EventPrinter {
+    let began_at = time::now();
+    Arc::new(move |kind, detail| {
+        let line = format!("{:>6.1}s  {kind:<11} {detail}", began_at.elapsed().as_secs_f64());
+        match format {
             OutputFormat::Table => println!("{}", line.trim_end()),
             OutputFormat::Json => eprintln!("{}", line.trim_end()),
         }
-    }
+    })
 }
 
 impl ClusterRunArgs {
@@ -146,18 +140,21 @@ impl ClusterRunArgs {
         }
         let plan = ClusterPlan { spec, ports, security, has_proxy: true, external: None, kafka };
         let cluster = TemporaryCluster::create(&plan, false).await?;
-        let nodes = phases::Nodes::watch(&cluster.supervisor)?;
-        let (program, mut events) = (self.client_program.as_deref(), String::new());
+        let nodes = phases::watch(&scenario, &cluster.supervisor)?;
+        let mut events = String::new();
+        let playing = async {
+            phases::set_up(&scenario, &nodes).await.map_err(CliError::new)?;
+            if scenario.service().is_some() {
+                return with_service::play(&scenario, &nodes, self.output).await;
+            }
+            let played = phases::play(&scenario, &nodes, self.client_program.as_deref(), self.output).await;
+            let (played, history) = (played.map_err(CliError::new)?, history.take());
+            events = judgement::describe(&history, played.began_at);
+            Ok(judgement::judge(&scenario, &history, played))
+        };
         let result = runtime::select! {
             () = signals.received() => Err(CliError::new("the run was interrupted")),
-            judged = Box::pin(with_service::play(&scenario, &nodes, self.output)), if scenario.service().is_some() => judged,
-            played = Box::pin(phases::play(&scenario, &nodes, program, self.output)), if scenario.service().is_none() => {
-                played.map(|played| {
-                    let history = history.take();
-                    events = judgement::describe(&history, played.began_at);
-                    judgement::judge(&scenario, &history, played)
-                })
-            }
+            judged = Box::pin(playing) => judged,
         };
         if !self.keep && result.as_ref().is_ok_and(|outcome| outcome.failure.is_none()) {
             cluster.destroy().await?;

@@ -40,7 +40,8 @@ pub use identity::shares_pid_namespace;
 pub use kafka::KafkaInstallation;
 pub use monitor::{ClusterMonitor, ObservedCluster};
 pub use player::{
-    ClientFault, ClientProcesses, PLAYER_TICK, PlayedTimeline, Player, PlayerSetup, ProcessFault, SentOperation,
+    ClientFault, ClientProcesses, EventPrinter, PLAYER_TICK, PlayedTimeline, Player, PlayerSetup, ProcessFault,
+    SentOperation,
 };
 pub use ports::PortChoice;
 pub use supervision::{NodeFault, Readiness, SelectorContext, Supervisor};

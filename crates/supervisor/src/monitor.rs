@@ -7,6 +7,7 @@
 use crate::{LocalCluster, LocalNode, SupervisorError};
 use client::{ClientError, Connection, ConnectionOptions, PartitionName};
 use collections::SortedMap;
+use futures_util::future::select;
 use protocol::{
     coordinator::partition_for,
     ids::{LeaderEpoch, PartitionIndex, TopicId},
@@ -18,11 +19,11 @@ use protocol::{
     topic_name::OFFSETS_TOPIC,
 };
 use runtime::{
-    sync::{Lock, LockGuard, LockRank, Shutdown},
+    sync::{self, Lock, LockGuard, LockRank, ShutdownTrigger},
     task, time,
 };
 use scenario::{PartitionView, condition::Measure};
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timestamp for which ListOffsets returns the high watermark.
@@ -140,32 +141,36 @@ impl ObservedCluster {
 
 /// Polls the brokers of a cluster. Clones share the state.
 #[derive(Clone)]
-pub struct ClusterMonitor(Arc<Lock<ObservedCluster>>);
+pub struct ClusterMonitor {
+    observed: Arc<Lock<ObservedCluster>>,
+    _polling: Arc<ShutdownTrigger>,
+}
 
 impl ClusterMonitor {
-    /// Polls every broker until `shutdown` is requested.
+    /// Polls every broker until the last clone is dropped.
     ///
     /// # Errors
     /// The cluster's credentials cannot be read.
-    pub fn start(cluster: &LocalCluster, shutdown: &Shutdown) -> Result<Self, SupervisorError> {
-        let monitor = Self(Arc::new(Lock::new(LockRank::ObservedCluster, ObservedCluster::default())));
+    pub fn start(cluster: &LocalCluster) -> Result<Self, SupervisorError> {
+        let observed = Arc::new(Lock::new(LockRank::ObservedCluster, ObservedCluster::default()));
+        let (polling, shutdown) = sync::shutdown();
         for node in cluster.brokers() {
-            let (node, monitor, shutdown) = (node.clone(), monitor.clone(), shutdown.clone());
+            let (node, observed, shutdown) = (node.clone(), observed.clone(), shutdown.clone());
             let options = cluster.client_options()?.connection;
             task::spawn("cluster-monitor", async move {
                 while !shutdown.is_requested() {
                     // The broker is down, paused or not ready.
-                    monitor.poll(&node, options.clone(), &shutdown).await.ok();
+                    select(pin!(poll(&observed, &node, options.clone())), pin!(shutdown.requested())).await;
                     time::sleep(POLL_INTERVAL).await;
                 }
             });
         }
-        Ok(monitor)
+        Ok(Self { observed, _polling: Arc::new(polling) })
     }
 
     /// Locks the state.
     pub fn observed(&self) -> LockGuard<'_, ObservedCluster> {
-        self.0.lock()
+        self.observed.lock()
     }
 
     /// Waits until nothing is [`ObservedCluster::unhealthy`] about these nodes and the selected partitions.
@@ -193,22 +198,21 @@ impl ClusterMonitor {
             time::sleep(POLL_INTERVAL).await;
         }
     }
+}
 
-    /// Polls a broker over one connection.
-    async fn poll(&self, node: &LocalNode, options: ConnectionOptions, shutdown: &Shutdown) -> Result<(), ClientError> {
-        let connection = Connection::connect(&format!("127.0.0.1:{}", node.kafka_port), options).await?;
-        while !shutdown.is_requested() {
-            let asked_at = time::now();
-            let response = connection.call(&MetadataRequest::default().with_topics(None)).await?;
-            self.observed().record_metadata(node.id, asked_at, &response);
-            let watched = self.observed().watched_on(node.id);
-            for tp in watched {
-                let offset = high_watermark(&connection, &tp).await?;
-                self.observed().high_watermarks.entry(tp).and_modify(|highest| *highest = offset.max(*highest));
-            }
-            time::sleep(POLL_INTERVAL).await;
+/// Polls a broker over one connection, until that fails.
+async fn poll(state: &Lock<ObservedCluster>, node: &LocalNode, options: ConnectionOptions) -> Result<(), ClientError> {
+    let connection = Connection::connect(&format!("127.0.0.1:{}", node.kafka_port), options).await?;
+    loop {
+        let asked_at = time::now();
+        let response = connection.call(&MetadataRequest::default().with_topics(None)).await?;
+        state.lock().record_metadata(node.id, asked_at, &response);
+        let watched = state.lock().watched_on(node.id);
+        for tp in watched {
+            let offset = high_watermark(&connection, &tp).await?;
+            state.lock().high_watermarks.entry(tp).and_modify(|highest| *highest = offset.max(*highest));
         }
-        Ok(())
+        time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -5,10 +5,10 @@ mod faults;
 
 pub use faults::{ClientFault, ClientProcesses, ProcessFault};
 
-use crate::{ClusterMonitor, LocalCluster, proxy::Proxy};
+use crate::{ClusterMonitor, LocalCluster, SupervisorError, proxy::Proxy};
 use collections::{SortedMap, SortedSet};
 use faults::BegunFault;
-use runtime::{task::JoinHandle, time};
+use runtime::{sync::Shutdown, task::JoinHandle, time};
 use scenario::{
     AdminOperation, ClusterView, NodeSelector, Step, StepAction, TimeSpan,
     condition::Measure,
@@ -19,8 +19,6 @@ use std::{sync::Arc, time::Duration};
 
 /// How often a player asks its schedule.
 pub const PLAYER_TICK: Duration = Duration::from_millis(20);
-/// How long the faults may take to end, in addition to the work of rolling restarts. A shutdown may take 30 s.
-const FAULTS_END_WITHIN_NS: u64 = 180_000_000_000;
 
 /// An admin request in progress, which fails with the reason.
 pub type SentOperation = JoinHandle<Result<(), String>>;
@@ -29,6 +27,7 @@ pub type SentOperation = JoinHandle<Result<(), String>>;
 pub type EventPrinter = Arc<dyn Fn(&str, &str) + Send + Sync>;
 
 /// What a timeline is played on.
+#[derive(Clone)]
 pub struct PlayerSetup {
     /// The nodes.
     pub cluster: Arc<LocalCluster>,
@@ -43,16 +42,21 @@ pub struct PlayerSetup {
     /// The clients of the workloads, if each is a process.
     pub clients: Option<Arc<dyn ClientProcesses>>,
     /// Sends an admin operation.
-    pub operator: Option<Box<dyn Fn(AdminOperation) -> SentOperation + Send + Sync>>,
+    pub operator: Option<Arc<dyn Fn(AdminOperation) -> SentOperation + Send + Sync>>,
     /// Takes the kind and the detail of each event.
     pub log: EventPrinter,
 }
 
 impl PlayerSetup {
-    /// Returns the setup for faults of processes only, without a log.
-    pub fn new(cluster: Arc<LocalCluster>, monitor: ClusterMonitor) -> Self {
+    /// Returns the setup for faults of processes only, without a log. Its monitor polls the nodes until the last clone
+    /// is dropped.
+    ///
+    /// # Errors
+    /// The cluster's credentials cannot be read.
+    pub fn watch(cluster: Arc<LocalCluster>) -> Result<Self, SupervisorError> {
+        let monitor = ClusterMonitor::start(&cluster)?;
         let log = Arc::new(|_: &str, _: &str| ());
-        Self { cluster, monitor, proxy: None, group: None, service: None, clients: None, operator: None, log }
+        Ok(Self { cluster, monitor, proxy: None, group: None, service: None, clients: None, operator: None, log })
     }
 
     fn measure(&self, measure: &Measure) -> Option<i64> {
@@ -94,7 +98,6 @@ pub struct Player {
     /// The admin requests, each with its step and its time.
     operations: Vec<(usize, u64, SentOperation)>,
     played: PlayedTimeline,
-    is_finished: bool,
 }
 
 fn now() -> u64 {
@@ -105,12 +108,15 @@ impl Player {
     /// Starts a timeline of this length now.
     pub fn new(setup: PlayerSetup, steps: Vec<Step>, length: TimeSpan) -> Self {
         let schedule = Schedule::new(steps, now(), length);
-        Self { setup, schedule, operations: Vec::new(), played: PlayedTimeline::default(), is_finished: false }
+        Self { setup, schedule, operations: Vec::new(), played: PlayedTimeline::default() }
     }
 
     /// Executes the steps until the timeline ends, which `progress` may bring forward: see [`Schedule::is_over`].
-    pub async fn play(&mut self, progress: impl Fn() -> Option<ServiceProgress>) {
-        loop {
+    /// It also ends once the user's `command` has.
+    ///
+    /// Do not cancel it: the schedule would forget the step in progress, and not report it as unfinished.
+    pub async fn play(&mut self, progress: impl Fn() -> Option<ServiceProgress>, command: Option<&Shutdown>) {
+        while !command.is_some_and(Shutdown::is_requested) {
             let at = now();
             let ended = self.schedule.take_ended(at, &|measure| self.setup.measure(measure));
             self.end_faults(ended).await;
@@ -121,17 +127,11 @@ impl Player {
                 }
             }
             if self.schedule.is_over(at, progress()) {
-                return self.finish("the timeline");
+                return self.schedule.finish(now(), "the timeline");
             }
             time::sleep(PLAYER_TICK).await;
         }
-    }
-
-    /// Ends the timeline, unless it has ended, because `what` has: `the command`.
-    pub fn finish(&mut self, what: &str) {
-        if !std::mem::replace(&mut self.is_finished, true) {
-            self.schedule.finish(now(), what, |fault| fault.roll()?.work_left());
-        }
+        self.schedule.finish(now(), "the command");
     }
 
     /// Ends all faults.
@@ -139,8 +139,7 @@ impl Player {
     /// # Errors
     /// A fault does not end in time.
     pub async fn heal(&mut self) -> Result<(), String> {
-        let rolls = self.schedule.active().filter_map(|fault| Some(fault.roll()?.longest_ns()));
-        let deadline = now() + FAULTS_END_WITHIN_NS + rolls.sum::<u64>();
+        let deadline = self.schedule.healing_deadline(now());
         loop {
             let all = self.schedule.take_all();
             self.end_faults(all).await;
@@ -185,17 +184,17 @@ impl Player {
         }
     }
 
-    /// Reports a fault that has begun on `count` targets, and schedules its end.
-    fn activate(&mut self, step: usize, fault: BegunFault, count: usize, description: &str) {
-        *self.played.faults.entry(fault.name.to_owned()).or_default() += count as u64;
+    /// Reports a fault that has begun, and schedules its end.
+    fn activate(&mut self, step: usize, fault: BegunFault, description: &str) {
+        *self.played.faults.entry(fault.name.to_owned()).or_default() += fault.nodes.len().max(1) as u64;
         self.setup.service.iter().for_each(|service| service.note_fault(description));
         (self.setup.log)("FAULT", description);
         self.schedule.activate(step, fault, now(), &|measure| self.setup.measure(measure));
     }
 
-    async fn end_faults(&mut self, ended: Vec<ActiveFault<BegunFault>>) {
-        let mut has_any_ended = false;
-        for mut active in ended {
+    async fn end_faults(&mut self, due: Vec<ActiveFault<BegunFault>>) {
+        let mut ended = Vec::new();
+        for mut active in due {
             match Box::pin(active.fault.end(&self.setup)).await {
                 Ok(false) => {
                     self.schedule.retry(active, now());
@@ -205,8 +204,8 @@ impl Player {
                 Err(reason) => self.omit(active.step, &reason),
             }
             self.setup.service.iter().for_each(|service| service.allow_time());
-            has_any_ended = true;
+            ended.push(active.step);
         }
-        self.schedule.active_mut().filter(|_| has_any_ended).for_each(BegunFault::other_fault_ended);
+        ended.into_iter().for_each(|step| self.schedule.note_end(step, now()));
     }
 }

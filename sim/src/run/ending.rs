@@ -56,16 +56,9 @@ fn partitions_of(topic: &TopicImage) -> impl Iterator<Item = (TopicPartition, Pa
 }
 
 impl Runner {
-    pub(super) async fn end(&mut self, running: RunningClients) -> RunEnd {
-        match self.check_end(running).await {
-            Err(None) => RunEnd::default(),
-            ended => {
-                RunEnd { unsettled: ended.err().flatten(), drained: self.offline.as_ref().is_some_and(Vec::is_empty) }
-            }
-        }
-    }
-
-    async fn check_end(&mut self, mut running: RunningClients) -> Result<(), AbortReason> {
+    /// Ends all faults, and runs the checks.
+    pub(super) async fn check_end(&mut self, mut running: RunningClients) -> Result<(), AbortReason> {
+        self.heal().await?;
         self.check_liveness(&mut running).await?;
         // The consumers stop last, when no open transaction holds them back any more.
         let (limit, why) = (CLIENT_STOP_TIMEOUT_NS + self.allowance_ns(), "the clients did not stop in time");
@@ -119,11 +112,10 @@ impl Runner {
         let without_spare = self.await_progress(running, &format!(" after {spare} was killed")).await;
         // An admin request that timed out can arrive after the kill and raise `min.insync.replicas`.
         let became_required = !was_required && self.is_required_by_min_isr(spare);
-        let must_repeat = match without_spare {
-            Ok(()) => false,
-            Err(Some(_)) if became_required => true,
-            Err(stopped) => return Err(stopped),
-        };
+        let must_repeat = became_required && matches!(without_spare, Err(Some(_)));
+        if !must_repeat {
+            without_spare?;
+        }
         self.cluster.start(spare);
         self.await_recovery(0).await?;
         if must_repeat { self.await_progress(running, &format!(" after {spare} returned")).await } else { Ok(()) }

@@ -59,7 +59,7 @@ impl ServiceResult {
 
 impl Runner {
     /// Starts the service, plays the timeline, and waits for the service's result.
-    pub(super) async fn run_with_service(&mut self, began_at: &AtomicU64) -> Result<RunEnd, SetupError> {
+    pub(super) async fn run_with_service(&mut self, began_at: &OnceLock<u64>) -> Result<RunEnd, SetupError> {
         let missing = || SetupError::Rejected("a service runs only in `gregor sim run`, `sweep` and `replay`".into());
         let service = self.harness.clone().ok_or_else(missing)?;
         service.start(&mut self.cluster);

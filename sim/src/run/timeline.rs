@@ -14,7 +14,8 @@ use runtime::{
 use scenario::{
     Step, StepAction, StepFault,
     fault::TargetKind,
-    schedule::{ActiveFault, Schedule},
+    rolling_restart::RollingRestart,
+    schedule::{ActiveFault, PlayedFault, Schedule},
 };
 
 /// A fault in progress.
@@ -22,6 +23,12 @@ pub(super) struct BegunFault {
     pub id: u32,
     pub kind: &'static str,
     pub fault: Fault,
+}
+
+impl PlayedFault for BegunFault {
+    fn roll(&mut self) -> Option<&mut RollingRestart> {
+        self.fault.roll.as_mut()
+    }
 }
 
 /// An admin operation that has been sent.
@@ -53,7 +60,7 @@ impl Runner {
                 return;
             }
             if self.schedule.is_over(now, service.as_ref().map(|service| service.progress())) {
-                return self.schedule.finish(now, "the timeline", |begun| begun.fault.roll()?.work_left());
+                return self.schedule.finish(now, "the timeline");
             }
             let (next, waits_for_change) = (self.schedule.next_wakeup(now), self.schedule.waits_for_change(now));
             // A step must not affect the run before its time, or a branch would not repeat its parent.
@@ -76,11 +83,6 @@ impl Runner {
                 self.schedule.omit(step, at, &reason);
             }
         }
-    }
-
-    /// Returns how long the rolling restarts in progress may still take, in nanoseconds.
-    pub(super) fn work_left_ns(&self) -> u64 {
-        self.schedule.active().filter_map(|begun| Some(begun.fault.roll()?.longest_ns())).sum()
     }
 
     /// Executes a step on as many of its nodes as possible, and says why it did not happen on one of them.
@@ -162,22 +164,21 @@ impl Runner {
         self.schedule.active().next().map(|begun| begun.kind)
     }
 
-    fn end_faults(&mut self, ended: Vec<ActiveFault<BegunFault>>) {
-        let mut has_any_ended = false;
-        for mut active in ended {
-            let result = active.fault.fault.end(&mut self.cluster);
-            if result == EndResult::Pending {
-                self.schedule.retry(active, now_ns());
-                continue;
+    fn end_faults(&mut self, due: Vec<ActiveFault<BegunFault>>) {
+        let mut ended = Vec::new();
+        for mut active in due {
+            match active.fault.fault.end(&mut self.cluster) {
+                EndResult::Pending => {
+                    self.schedule.retry(active, now_ns());
+                    continue;
+                }
+                EndResult::Done => {}
+                EndResult::Incomplete(reason) => self.schedule.omit(active.step, now_ns(), reason),
             }
             observe::emit(|| ClusterEvent::FaultEnded { id: active.fault.id, kind: active.fault.kind });
             self.cluster.external.iter().for_each(|service| service.allow_time());
-            if let EndResult::Incomplete(reason) = result {
-                self.schedule.omit(active.step, now_ns(), reason);
-            }
-            has_any_ended = true;
+            ended.push(active.step);
         }
-        let rolls = self.schedule.active_mut().filter_map(|begun| begun.fault.roll.as_mut());
-        rolls.filter(|_| has_any_ended).for_each(|roll| roll.other_fault_ended(now_ns()));
+        ended.into_iter().for_each(|step| self.schedule.note_end(step, now_ns()));
     }
 }

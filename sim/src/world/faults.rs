@@ -171,11 +171,6 @@ impl Fault {
             None => (self.end)(cluster),
         }
     }
-
-    /// Returns the state of a rolling restart.
-    pub fn roll(&self) -> Option<&RollingRestart> {
-        self.roll.as_ref()
-    }
 }
 
 /// A kind of fault: its name, how it begins, and its limits in generated scenarios.

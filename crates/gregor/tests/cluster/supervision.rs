@@ -143,6 +143,20 @@ fn test_command_fails_and_keeps_logs_when_step_of_scenario_does_not_happen() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn test_command_reports_step_that_is_in_progress_when_it_ends() {
+    let folder = TempDir::new().unwrap();
+    let file = folder.path().join("s.toml");
+    let lines = "timeline = [{ at = '300ms', restart = 1 }]\ncluster = { brokers = 1, defaults = 'gregor' }";
+    std::fs::write(&file, format!("title = 't'\nduration = '600s'\n{lines}\n[[topic]]\nname = 'orders'\n")).unwrap();
+    // A start waits for the lock of the node's log, which outlives the command. The node is not down, so the step
+    // must fail whichever comes first.
+    let script = "exec 9<\"$GREGOR_CLUSTER_DIR/node-1/server.log\"; flock 9; sleep 2 & sleep 1";
+    let (out, _kept) = test_script(&["--scenario", file.to_str().unwrap()], script);
+    expect(out, 1, "step 1 (restart of 1) did not happen");
+}
+
+#[test]
 fn control_api_refuses_foreign_sites_and_names_bad_fields() {
     let served = Served::start("1");
     for headers in ["Host: example.com", "Host: localhost\r\nOrigin: http://example.com", "Accept: */*"] {

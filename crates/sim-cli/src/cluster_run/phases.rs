@@ -1,20 +1,17 @@
 //! The phases of a run on real processes: the setup, the timeline, the recovery and the final read of all records.
 
-use super::{EventLog, programs::ProgramClients};
+use super::{event_printer, programs::ProgramClients};
 use cli::output::{CliError, OutputFormat};
 use client::{Cluster, PartitionName};
-use runtime::{sync, task, time};
+use runtime::{task, time};
 use sim::{
-    external::ExternalService,
     operations,
     scenario::{AdminOperation, PartitionView, Scenario},
-    workloads::{self, ClientHosts, RunningClients},
+    workloads::{self, ClientHosts},
     world::WorkloadClient,
 };
 use std::{path::Path, sync::Arc, time::Duration};
-use supervisor::{
-    ClientProcesses, ClusterMonitor, LocalCluster, PlayedTimeline, Player, PlayerSetup, Supervisor, proxy::Proxy,
-};
+use supervisor::{LocalCluster, PlayedTimeline, Player, PlayerSetup, Supervisor};
 
 /// The time for each phase outside the timeline. It allows for slow hosts and for the start of several JVMs.
 pub(super) const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -38,49 +35,22 @@ pub struct PlayedRun {
     pub killed_all_replicas: bool,
 }
 
-/// The nodes of a run, with the monitor that polls them until this is dropped.
-pub struct Nodes {
-    cluster: Arc<LocalCluster>,
-    monitor: ClusterMonitor,
-    proxy: Arc<Proxy>,
-    _polling: sync::ShutdownTrigger,
-}
-
-impl Nodes {
-    /// Starts to poll the nodes that a supervisor has now.
-    ///
-    /// # Errors
-    /// The cluster has no proxy, or its credentials cannot be read.
-    pub fn watch(supervisor: &Supervisor) -> Result<Self, CliError> {
-        let ((_polling, shutdown), cluster) = (sync::shutdown(), supervisor.cluster());
-        let monitor = ClusterMonitor::start(&cluster, &shutdown)?;
-        Ok(Self { cluster, monitor, proxy: supervisor.proxy()?.clone(), _polling })
-    }
-
-    /// Starts the timeline now.
-    pub(super) fn player(
-        &self,
-        scenario: &Scenario,
-        log: EventLog,
-        service: Option<Arc<dyn ExternalService>>,
-        clients: Option<Arc<dyn ClientProcesses>>,
-    ) -> Player {
-        let cluster = self.cluster.clone();
-        let operator = move |operation: AdminOperation| {
-            let client = client(&cluster);
-            task::spawn("operation", async move { Box::pin(operations::execute(&operation, &client?)).await })
-        };
-        let setup = PlayerSetup {
-            proxy: Some(self.proxy.clone()),
-            group: scenario.first_group(),
-            service,
-            clients,
-            operator: Some(Box::new(operator)),
-            log: Arc::new(move |kind, detail| log.print(kind, detail)),
-            ..PlayerSetup::new(self.cluster.clone(), self.monitor.clone())
-        };
-        Player::new(setup, scenario.steps(), scenario.duration)
-    }
+/// Starts to poll the nodes that a supervisor has now.
+///
+/// # Errors
+/// The cluster has no proxy, or its credentials cannot be read.
+pub fn watch(scenario: &Scenario, supervisor: &Supervisor) -> Result<PlayerSetup, CliError> {
+    let cluster = supervisor.cluster();
+    let operator = move |operation: AdminOperation| {
+        let client = client(&cluster);
+        task::spawn("operation", async move { Box::pin(operations::execute(&operation, &client?)).await })
+    };
+    Ok(PlayerSetup {
+        proxy: Some(supervisor.proxy()?.clone()),
+        group: scenario.first_group(),
+        operator: Some(Arc::new(operator)),
+        ..PlayerSetup::watch(supervisor.cluster())?
+    })
 }
 
 /// Returns a client that may do everything, and that the faults affect like any other.
@@ -97,7 +67,7 @@ pub(super) struct LocalClients {
 }
 
 impl LocalClients {
-    pub(super) fn new(nodes: &Nodes) -> Self {
+    pub(super) fn new(nodes: &PlayerSetup) -> Self {
         Self { bootstrap: nodes.cluster.bootstrap(), tasks: Vec::new() }
     }
 }
@@ -118,99 +88,66 @@ impl Drop for LocalClients {
     }
 }
 
-/// The clients of a scenario's workloads.
-enum Workloads {
-    /// gregor's, in this process.
-    Tasks(Box<RunningClients>),
-    /// Those of another program.
-    Processes(Arc<ProgramClients>),
-}
-
-impl Workloads {
-    /// Starts the clients, and waits until they are ready for the timeline.
-    async fn start(
-        scenario: &Scenario,
-        (nodes, hosts): (&Nodes, &mut LocalClients),
-        program: Option<&Path>,
-    ) -> Result<Self, String> {
-        if let Some(program) = program {
-            let cluster = (nodes.cluster.clone(), client(&nodes.cluster)?);
-            return Ok(Self::Processes(Arc::new(ProgramClients::start(program, scenario, cluster).await?)));
-        }
-        let running = workloads::start(hosts, scenario);
-        running.groups_ready().await;
-        Ok(Self::Tasks(Box::new(running)))
-    }
-
-    /// Signals the start of the timeline, and returns the processes that its faults can strike.
-    fn begin(&self) -> Option<Arc<dyn ClientProcesses>> {
-        match self {
-            Self::Tasks(running) => {
-                running.begin();
-                None
-            }
-            Self::Processes(processes) => {
-                processes.command("begin");
-                Some(processes.clone())
-            }
-        }
-    }
-
-    /// Signals the end of the timeline.
-    fn heal(&self) {
-        match self {
-            Self::Tasks(running) => running.stop_operators(),
-            Self::Processes(processes) => processes.command("heal"),
-        }
-    }
-
-    async fn stop(self) -> Result<(), String> {
-        match self {
-            Self::Tasks(running) => running.stop().await,
-            Self::Processes(processes) => processes.stop().await,
-        }
-    }
-}
-
-/// Starts the nodes and plays a scenario on them, with gregor's clients or with those of a program.
+/// Plays a scenario on nodes that are set up, with gregor's clients or with those of a program.
 ///
 /// # Errors
-/// The cluster, a topic or a group was not ready for the timeline.
+/// A client or a group was not ready for the timeline.
 pub async fn play(
     scenario: &Scenario,
-    nodes: &Nodes,
+    nodes: &PlayerSetup,
     program: Option<&Path>,
     format: OutputFormat,
-) -> Result<PlayedRun, CliError> {
-    let (mut clients, monitor) = (LocalClients::new(nodes), &nodes.monitor);
-    set_up(scenario, nodes).await.map_err(CliError::new)?;
-    let starting = Workloads::start(scenario, (nodes, &mut clients), program);
-    let started = within(PHASE_TIMEOUT, "the clients did not start, or commit their first offsets", starting).await;
-    let running = started.flatten().map_err(CliError::new)?;
-    let leader_changes = || monitor.observed().leader_changes(|topic| scenario.topic(topic).is_some());
-    let changes_in_setup = leader_changes();
-    let log = EventLog { format, began_at: time::now() };
-    let mut player = nodes.player(scenario, log, None, running.begin());
-    player.play(|| None).await;
-    running.heal();
-    log.print("HEAL", "all faults end");
+) -> Result<PlayedRun, String> {
+    const NOT_READY: &str = "the clients did not start, or commit their first offsets";
+    if let Some(program) = program {
+        let starting = ProgramClients::start(program, scenario, (nodes.cluster.clone(), client(&nodes.cluster)?));
+        let processes = Arc::new(within(PHASE_TIMEOUT, NOT_READY, starting).await??);
+        let nodes = PlayerSetup { log: event_printer(format), clients: Some(processes.clone()), ..nodes.clone() };
+        processes.command("begin");
+        let heal = || {
+            processes.command("heal");
+            processes.stop()
+        };
+        return Ok(play_to_end(scenario, &nodes, heal).await);
+    }
+    let mut hosts = LocalClients::new(nodes);
+    let running = workloads::start(&mut hosts, scenario);
+    within(PHASE_TIMEOUT, NOT_READY, running.groups_ready()).await?;
+    let nodes = PlayerSetup { log: event_printer(format), ..nodes.clone() };
+    running.begin();
+    let heal = || {
+        running.stop_operators();
+        running.stop()
+    };
+    Ok(play_to_end(scenario, &nodes, heal).await)
+}
+
+/// Plays the timeline and the phases after it. `heal` tells the clients that the timeline has ended. It returns the
+/// future that stops them, which is awaited once the cluster has recovered.
+async fn play_to_end<F>(scenario: &Scenario, nodes: &PlayerSetup, heal: impl FnOnce() -> F) -> PlayedRun
+where
+    F: Future<Output = Result<(), String>>,
+{
+    let leader_changes = || nodes.monitor.observed().leader_changes(|topic| scenario.topic(topic).is_some());
+    let (began_at, changes_in_setup) = (time::now().as_nanos(), leader_changes());
+    let mut player = Player::new(nodes.clone(), scenario.steps(), scenario.duration);
+    player.play(|| None, None).await;
+    let stop_clients = heal();
+    (nodes.log)("HEAL", "all faults end");
     let unsettled = player.heal().await.err();
-    let (began_at, timeline) = (log.began_at.as_nanos(), player.into_result().await);
-    let mut played = PlayedRun { began_at, timeline, unsettled, ..PlayedRun::default() };
+    let mut played = PlayedRun { began_at, timeline: player.into_result().await, unsettled, ..PlayedRun::default() };
     if played.unsettled.is_none() {
-        played.unsettled = settle(scenario, nodes, log, running, &mut played).await.err();
+        played.unsettled = Box::pin(settle(scenario, nodes, stop_clients, &mut played)).await.err();
     }
     played.leader_changes = leader_changes() - changes_in_setup;
     let was_killed = |view: &PartitionView| view.replicas.iter().all(|id| played.timeline.killed.contains(id));
-    played.killed_all_replicas = monitor.observed().partitions().any(|(_, view)| was_killed(view));
-    Ok(played)
+    played.killed_all_replicas = nodes.monitor.observed().partitions().any(|(_, view)| was_killed(view));
+    played
 }
 
 /// Starts the nodes that are down, creates the topics, and waits until those are in sync.
-pub(super) async fn set_up(scenario: &Scenario, nodes: &Nodes) -> Result<(), String> {
-    for id in nodes.cluster.ids() {
-        nodes.cluster.start(id).await.map_err(|error| error.message)?;
-    }
+pub(super) async fn set_up(scenario: &Scenario, nodes: &PlayerSetup) -> Result<(), String> {
+    nodes.start(&nodes.cluster.ids()).await?;
     wait_until_healthy(nodes, PHASE_TIMEOUT).await?;
     let client = client(&nodes.cluster)?;
     within(PHASE_TIMEOUT, "the topics were not created", workloads::create_topics(client, scenario)).await??;
@@ -221,9 +158,8 @@ pub(super) async fn set_up(scenario: &Scenario, nodes: &Nodes) -> Result<(), Str
 /// `played`, and the partitions of the scenario's topics that stay without a leader.
 async fn settle(
     scenario: &Scenario,
-    nodes: &Nodes,
-    log: EventLog,
-    running: Workloads,
+    nodes: &PlayerSetup,
+    stop_clients: impl Future<Output = Result<(), String>>,
     played: &mut PlayedRun,
 ) -> Result<(), String> {
     let PlayedRun { offline, recovery_time, .. } = played;
@@ -237,19 +173,19 @@ async fn settle(
         if offline.is_empty() || observed.unhealthy(&brokers, healed_at, &|_, view| view.leader.is_some()).is_some() {
             return Err(reason);
         }
-        offline.iter().for_each(|tp| log.print("OFFLINE", &format!("{tp} has no leader")));
+        offline.iter().for_each(|tp| (nodes.log)("OFFLINE", &format!("{tp} has no leader")));
     }
     *recovery_time = healed_at.elapsed();
     let limit = PHASE_TIMEOUT + scenario.failover_allowance();
-    within(limit, "the clients did not finish", running.stop()).await??;
+    within(limit, "the clients did not finish", stop_clients).await??;
     let client = client(&nodes.cluster)?;
     within(limit, "the final read did not finish", workloads::drain_with(client, scenario, offline.clone())).await??;
-    log.print("SETTLED", "");
+    (nodes.log)("SETTLED", "");
     Ok(())
 }
 
 /// Waits until every broker lists all brokers, and every partition has a leader and a full ISR.
-pub(super) async fn wait_until_healthy(nodes: &Nodes, limit: Duration) -> Result<(), String> {
+pub(super) async fn wait_until_healthy(nodes: &PlayerSetup, limit: Duration) -> Result<(), String> {
     nodes.monitor.wait_until_healthy((&nodes.cluster, &nodes.cluster.ids()), limit, &|_, _| true).await
 }
 

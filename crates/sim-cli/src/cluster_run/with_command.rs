@@ -1,10 +1,10 @@
 //! `gregor test --scenario`: plays a timeline whose only client is the user's command.
 
-use super::{EventLog, limits, load, phases};
+use super::{event_printer, limits, load, phases};
 use cli::output::{CliError, OutputFormat};
-use runtime::time;
+use futures_util::future::{FutureExt, join};
 use sim::scenario::{Scenario, ScenarioFile, Variant};
-use supervisor::Supervisor;
+use supervisor::{Player, Supervisor};
 
 /// Loads a scenario, and prints what of it does not apply.
 ///
@@ -39,20 +39,20 @@ pub async fn play_during<T>(
     supervisor: &Supervisor,
     command: impl Future<Output = T>,
 ) -> Result<(T, Vec<String>), CliError> {
-    let nodes = phases::Nodes::watch(supervisor)?;
+    let mut nodes = phases::watch(scenario, supervisor)?;
     phases::set_up(scenario, &nodes).await.map_err(CliError::new)?;
     // Standard output belongs to the command.
-    let mut player = nodes.player(scenario, EventLog { format: OutputFormat::Json, began_at: time::now() }, None, None);
-    let mut command = Box::pin(command);
+    nodes.log = event_printer(OutputFormat::Json);
+    let mut player = Player::new(nodes, scenario.steps(), scenario.duration);
+    let (trigger, command_ended) = runtime::sync::shutdown();
     let playing = async {
-        player.play(|| None).await;
-        player.heal().await
+        player.play(|| None, Some(&command_ended)).await;
+        runtime::select! {
+            () = command_ended.requested() => None,
+            healed = player.heal() => healed.err(),
+        }
     };
-    let (output, unhealed) = runtime::select! {
-        output = &mut command => (output, None),
-        healed = Box::pin(playing) => (command.await, healed.err()),
-    };
-    player.finish("the command");
+    let (output, unhealed) = join(Box::pin(command).inspect(|_| trigger.request()), Box::pin(playing)).await;
     let required = player.into_result().await.omitted.into_iter().filter(|step| !step.is_optional);
     Ok((output, required.map(|step| step.description).chain(unhealed).collect()))
 }

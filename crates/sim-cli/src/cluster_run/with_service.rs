@@ -1,12 +1,8 @@
 //! Plays a scenario with a user's service on real nodes. The harness and the verdict are those of a simulated run, but
 //! nothing is recorded for a replay.
 
-use super::{
-    EventLog,
-    phases::{self, LocalClients, Nodes},
-};
+use super::{event_printer, phases};
 use cli::output::{CliError, OutputFormat};
-use runtime::time;
 use service::{Harness, Host};
 use sim::{
     external::ServiceProgress,
@@ -14,27 +10,27 @@ use sim::{
     scenario::{RunEvidence, Scenario},
 };
 use std::sync::Arc;
-use supervisor::PLAYER_TICK;
+use supervisor::{PLAYER_TICK, Player, PlayerSetup};
 
 /// How many ticks a message is held, so that a step notices its condition and injects its fault first.
 const REACTION_TICKS: u32 = 3;
 
-/// Starts the nodes and the service, plays the timeline, and judges the service.
+/// Starts the service on nodes that are set up, plays the timeline, and judges the service.
 ///
 /// # Errors
-/// The cluster did not start or did not recover.
-pub async fn play(scenario: &Scenario, nodes: &Nodes, format: OutputFormat) -> Result<RunOutcome, CliError> {
-    phases::set_up(scenario, nodes).await.map_err(CliError::new)?;
+/// The service's host did not start, or the cluster did not recover.
+pub async fn play(scenario: &Scenario, nodes: &PlayerSetup, format: OutputFormat) -> Result<RunOutcome, CliError> {
     let (host, link) = Host::open(scenario).await?;
     let service: Arc<dyn ServiceHarness> =
         Arc::new(Harness::on_real_nodes(scenario, link, PLAYER_TICK * REACTION_TICKS));
-    let mut clients = LocalClients::new(nodes);
+    let mut clients = phases::LocalClients::new(nodes);
     service.start(&mut clients);
     await_progress(&*service, |progress| progress != ServiceProgress::Starting).await;
 
-    let mut player = nodes.player(scenario, EventLog { format, began_at: time::now() }, Some(service.clone()), None);
+    let setup = PlayerSetup { log: event_printer(format), service: Some(service.clone()), ..nodes.clone() };
+    let mut player = Player::new(setup, scenario.steps(), scenario.duration);
     service.begin();
-    player.play(|| Some(service.progress())).await;
+    player.play(|| Some(service.progress()), None).await;
     player.heal().await.map_err(CliError::new)?;
     if service.progress() != ServiceProgress::Ended {
         phases::wait_until_healthy(nodes, phases::PHASE_TIMEOUT).await.map_err(CliError::new)?;

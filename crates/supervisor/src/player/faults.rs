@@ -12,6 +12,7 @@ use scenario::{
     external::StartedFault,
     fault::FaultSpec,
     rolling_restart::{GAVE_UP, RollAction, RolledNode, RollingRestart},
+    schedule::PlayedFault,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -77,7 +78,8 @@ impl ProcessFault {
 /// A fault in progress.
 pub(super) struct BegunFault {
     pub name: &'static str,
-    nodes: Vec<i32>,
+    /// The nodes that it has struck. A fault of a client or a service has none.
+    pub nodes: Vec<i32>,
     /// The shutdowns that it has requested.
     stops: Vec<JoinHandle<Result<(), String>>>,
     ending: Ending,
@@ -150,8 +152,8 @@ impl Player {
         let missed = selected.iter().find(|id| !nodes.contains(id));
         if !nodes.is_empty() {
             let and_others = if others.is_empty() { String::new() } else { format!(" and {}", list(&others)) };
-            let (count, description) = (nodes.len(), format!("{name} {}{and_others}", list(&nodes)));
-            self.activate(step, BegunFault { name, nodes, stops, ending }, count, &description);
+            let description = format!("{name} {}{and_others}", list(&nodes));
+            self.activate(step, BegunFault { name, nodes, stops, ending }, &description);
         }
         missed.map_or(Ok(()), |id| Err(format!("on node {id}, the node is not running")))
     }
@@ -169,7 +171,7 @@ impl Player {
         }
         clients.begin_fault(client, fault)?;
         let begun = BegunFault { name, nodes: Vec::new(), stops: Vec::new(), ending: Ending::Client(client, fault) };
-        self.activate(step, begun, 1, &format!("{name} {client}"));
+        self.activate(step, begun, &format!("{name} {client}"));
         Ok(())
     }
 
@@ -177,22 +179,18 @@ impl Player {
     pub(super) fn strike_service(&mut self, step: usize, name: &'static str) -> Result<(), String> {
         let started = self.setup.service.as_ref().ok_or("there is no service")?.begin_fault(step)?;
         let (description, ending) = (started.description.clone(), Ending::Service(started));
-        self.activate(step, BegunFault { name, nodes: Vec::new(), stops: Vec::new(), ending }, 1, &description);
+        self.activate(step, BegunFault { name, nodes: Vec::new(), stops: Vec::new(), ending }, &description);
         Ok(())
     }
 }
 
+impl PlayedFault for BegunFault {
+    fn roll(&mut self) -> Option<&mut RollingRestart> {
+        if let Ending::Roll { roll, .. } = &mut self.ending { Some(roll) } else { None }
+    }
+}
+
 impl BegunFault {
-    pub(super) fn roll(&self) -> Option<&RollingRestart> {
-        if let Ending::Roll { roll, .. } = &self.ending { Some(roll) } else { None }
-    }
-
-    pub(super) fn other_fault_ended(&mut self) {
-        if let Ending::Roll { roll, .. } = &mut self.ending {
-            roll.other_fault_ended(now());
-        }
-    }
-
     /// Takes the next step towards the end of the fault, and returns whether it has ended.
     pub(super) async fn end(&mut self, setup: &PlayerSetup) -> Result<bool, String> {
         let is_stopping = !self.stops.iter().all(JoinHandle::is_finished);
@@ -245,7 +243,10 @@ impl BegunFault {
 
 impl PlayerSetup {
     /// Starts the nodes that are down. Returns whether any was.
-    pub(super) async fn start(&self, nodes: &[i32]) -> Result<bool, String> {
+    ///
+    /// # Errors
+    /// Says why a node did not start.
+    pub async fn start(&self, nodes: &[i32]) -> Result<bool, String> {
         let mut was_any_down = false;
         for id in nodes {
             if self.cluster.start(*id).await.map_err(|error| error.message)? {

@@ -11,7 +11,7 @@ use runtime::{
 };
 use scenario::{TimeSpan, TimelineStep, external::ServiceProgress};
 use std::{sync::Arc, time::Duration};
-use supervisor::{ClusterMonitor, LocalCluster, Player, PlayerSetup};
+use supervisor::{Player, PlayerSetup};
 
 /// The length of a pause. It exceeds the broker session timeout, so the paused leader is fenced and discovers that when
 /// it resumes.
@@ -57,15 +57,13 @@ impl VerifyArgs {
         let Some((cluster, (fault, _, interval))) = target.local.as_ref().zip(self.faults.selected()) else {
             return Ok(0);
         };
-        let (_polls_until_dropped, polling) = sync::shutdown();
-        let (monitor, mut count) = (ClusterMonitor::start(cluster, &polling)?, 0);
+        let (setup, mut count) = (PlayerSetup::watch(Arc::new(cluster.clone()))?, 0);
         while time::timeout(interval / 2, stopping.requested()).await.is_err() {
             ledger.lock().gap_since_fault = Duration::ZERO;
-            let (step, description) = target.plan((cluster, &monitor), fault, count, interval / 4).await;
+            let (step, description) = target.plan(&setup, fault, count, interval / 4).await;
             let limit = step.duration.unwrap_or_default().0 + 2 * RECOVERY_TIMEOUT * target.nodes.len() as u32;
-            let setup = PlayerSetup::new(Arc::new(cluster.clone()), monitor.clone());
-            let mut player = Player::new(setup, vec![step.parse()], TimeSpan(limit));
-            player.play(|| Some(ServiceProgress::Busy)).await;
+            let mut player = Player::new(setup.clone(), vec![step.parse()], TimeSpan(limit));
+            player.play(|| Some(ServiceProgress::Busy), None).await;
             if let Some(omitted) = player.into_result().await.omitted.pop() {
                 return Err(CliError::new(omitted.description));
             }
@@ -73,10 +71,8 @@ impl VerifyArgs {
                 cluster.wait_ready(*id).await?;
             }
             let is_own = |tp: &PartitionName, _: &_| *tp.topic == target.topics[0];
-            monitor
-                .wait_until_healthy((cluster, &target.nodes), RECOVERY_TIMEOUT, &is_own)
-                .await
-                .map_err(CliError::new)?;
+            let recovery = setup.monitor.wait_until_healthy((cluster, &target.nodes), RECOVERY_TIMEOUT, &is_own);
+            recovery.await.map_err(CliError::new)?;
             count += 1;
             eprintln!("{description}: {} ms without an acknowledgement", ledger.lock().current_gap().as_millis());
         }
@@ -88,7 +84,7 @@ impl Target {
     /// Returns the step for the fault with this number, and its description. Without a leader, any broker takes its place.
     async fn plan(
         &self,
-        (cluster, monitor): (&LocalCluster, &ClusterMonitor),
+        PlayerSetup { cluster, monitor, .. }: &PlayerSetup,
         fault: NodeFault,
         count: u64,
         downtime: Duration,
