@@ -33,7 +33,7 @@ impl State {
 #[derive(Debug)]
 pub(super) struct PartitionState {
     /// The number of reloads when the partition was last initialized.
-    pub(super) reload: u64,
+    pub reload: u64,
     pub token: FetchToken,
     pub state: State,
     /// Whether a request is in flight or fetched records are still buffered.
