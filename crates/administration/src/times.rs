@@ -30,7 +30,7 @@ fn parse_at(text: &str, now_ms: i64) -> Result<WallMillis, String> {
     found.map(|ms| WallMillis(ms.max(0))).ok_or_else(|| {
         format!(
             "invalid time '{text}': write an age such as 10m, a time such as 2026-11-29T08:30 (in UTC, or with an \
-             offset such as +01:00), or milliseconds since 1970"
+             offset such as +01:00), or 13 digits of milliseconds since 1970"
         )
     })
 }

@@ -420,10 +420,6 @@ impl LogLoader {
         if !self.is_clean {
             log.include_last_snapshots_in_next_flush(self.recovery_point)?;
         }
-        if log.segments.iter().any(|segment| segment.size > 0 && !segment.damage.is_empty()) {
-            self.dir_changed = true;
-            return Marker::Unrecovered.create(&self.disk, &self.directory).map(drop);
-        }
         if self.has(Marker::Unrecovered) {
             Marker::Unrecovered.remove(&self.disk, &self.directory)?;
             self.dir_changed = true;

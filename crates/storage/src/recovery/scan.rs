@@ -15,6 +15,7 @@ use crate::{
     event::LogEvent,
     gap_index::{GAP_INDEX, GapEntries, GapIndex},
     leader_epochs::LeaderEpochs,
+    markers::Marker,
     offset_index::OffsetIndex,
     scanner::{BatchConstraints, Found, SegmentFacts, SegmentScanner},
     segment::{Damage, Segment, corrupt},
@@ -75,9 +76,11 @@ impl LogLoader {
     }
 
     /// Returns whether the stored transaction index and producer snapshot can stand in for the damaged batches of a
-    /// segment, which the one at `next` follows. They were synced with it, and its last batch ties them to it.
+    /// segment, which the one at `next` follows. They were synced with it, and its last batch ties them to it. A log that was
+    /// read-only has been synced without them.
     pub(super) fn has_stored_state(&self, segment: &Segment, next: Option<Offset>) -> bool {
-        next.is_some_and(|next| next <= self.synced_below)
+        !self.has(Marker::Unrecovered)
+            && next.is_some_and(|next| next <= self.synced_below)
             && segment.damage.iter().all(|it| it.positions.end < segment.size)
     }
 

@@ -221,9 +221,9 @@ fn destroyed_length_hides_no_batch_above_recovery_point() {
 fn log_stays_writable_when_recovery_finds_damage_before_producer_snapshot() {
     with_logs(3, |original| async move {
         let (segment, bytes) = original.flipped(4, 9 * 8);
-        let (log, _) = original.open_damaged(When::CleanStart, segment, Some(&bytes)).await;
+        let (log, device) = original.open_damaged(When::Running, segment, Some(&bytes)).await;
         let disk = log.disk().clone();
-        gregor_storage::directory::mark_unrecovered(&disk, log.directory()).expect("disk is healthy");
+        assert!(device.corrupt(&segments(&device)[segment].replace(".log", ".index"), FileCorruption::Remove));
         close(log).await;
         let log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
         assert_eq!((log.damage(), log.is_read_only()), (vec![original.offsets_of(4..5)], false));
