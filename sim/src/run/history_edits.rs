@@ -94,7 +94,7 @@ fn clean_history(scenario: &str) -> History {
         let history = Arc::clone(&history);
         move || {
             simulation::subscribe(Box::new(move |envelope, event| history.lock().extend(to_entry(envelope, event))));
-            play(scenario, (None, None), (false, Arc::default()), (None, None))
+            play(scenario, super::RunOptions::default(), None, None, Arc::default())
         }
     });
     let outcome = run.result.expect("the run ends");

@@ -63,7 +63,7 @@ fn record(scenario: Scenario) -> (RunOutcome, History) {
                     history.leaders.entry((tp.topic_id, tp.partition.0)).or_default().push(envelope.node.0.into());
                 }
             }));
-            play(scenario, (None, None), (false, Arc::default()), (None, None))
+            play(scenario, super::RunOptions::default(), None, None, Arc::default())
         }
     });
     (run.result.expect("the run ends"), std::mem::take(&mut *history.lock()))
