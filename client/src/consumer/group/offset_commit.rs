@@ -67,8 +67,8 @@ pub enum CommitError {
     /// next heartbeat returns the new epoch.
     #[error("the member epoch is stale")]
     StaleMemberEpoch,
-    /// The consumer is no longer a group member. Other members may have resumed from the last committed offsets
-    /// (`CommitFailedException`).
+    /// The consumer is no longer a group member, or has lost one of the partitions. Other members may have resumed from
+    /// the last committed offsets (`CommitFailedException`).
     #[error("the consumer is no longer a member of its group")]
     NotMember,
     /// A later commit of this consumer for one of the partitions was sent first, and is not known to have succeeded.
@@ -297,7 +297,7 @@ impl Shared {
             // A partition that has left and returned may have had another owner in between.
             let mut owned = commit.member.iter().flat_map(|(_, owned)| owned);
             if owned.any(|partition| state.positions.is_reloaded_since(partition, commit.reloads)) {
-                return Err(CommitError::RebalanceInProgress);
+                return Err(CommitError::NotMember);
             }
             let group = state.group();
             (sender(group, commit)?, group.commits.start(commit))

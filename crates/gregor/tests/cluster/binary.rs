@@ -308,7 +308,12 @@ fn test_command_runs_program_against_node_and_returns_its_exit_code() {
     let create = r#""$0" topic create orders -b "$KAFKA_BOOTSTRAP_SERVERS" && "$0" topic list && exit 7"#;
     let out = gregor(&["test", "--", "sh", "-c", create, env!("CARGO_BIN_EXE_gregor")]);
     assert_eq!(out.status.code(), Some(7), "{}", text(&out.stderr));
-    assert_eq!(text(&out.stdout), "created topic orders\nTOPIC\norders\n");
+    assert_eq!(
+        text(&out.stdout),
+        "created topic orders\n\
+         TOPIC   PARTITIONS  REPLICATION-FACTOR  UNDER-REPLICATED  OFFLINE\n\
+         orders  1           3                   0                 0\n"
+    );
     let absent = gregor(&["test", "--", "no-such-command"]);
     assert!(text(&absent.stderr).contains("no-such-command: "), "{}", text(&absent.stderr));
     assert_eq!(absent.status.code(), Some(2));
