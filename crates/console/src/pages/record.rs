@@ -153,7 +153,7 @@ fn describe(decoded: &DecodedRecord<'_>, download: String) -> Markup {
         p.note {
             a href=(link) { (record.topic) "-" (partition) " at offset " (offset) }
             @if record.timestamp_type == TimestampType::CreateTime { " · created " } @else { " · appended " }
-            (timestamp(&record))
+            (timestamp(record))
             " · leader epoch " (record.leader_epoch)
         }
         (viewer("Key", decoded.part(RecordPart::Key), None))
