@@ -250,15 +250,18 @@ impl SegmentScanner {
             let rest = self.bytes(position + LENGTH_AT.end as u64..position + room.min(ONE_BIT_BYTES_MAX))?;
             lengths.extend(rest.windows(8).zip(0..).filter(|(bytes, _)| *bytes == next).map(|(_, at)| at).take(32));
         }
+        // A producer can give the start of its batch the CRC of the whole, and put a forged batch behind it. So the end
+        // of the records must confirm a length, unless one flipped bit is the only explanation of it.
+        let is_stored_length_wrong = self.facts.expected.offset < self.facts.synced_below
+            && !as_stored.map_or(Ok(false), |(header, _)| self.ends_at_boundary(position, &header))?;
         for header in lengths.into_iter().filter_map(with_length) {
-            let end = position + header.size() as u64;
-            let is_boundary =
-                header.batch_length == stored_length || end == self.size || self.reader.has_header_at(end)?;
-            let is_shorter = header.batch_length < stored_length;
-            if is_boundary
+            let flipped_bits = (header.batch_length ^ stored_length).count_ones();
+            let is_explained = flipped_bits <= 1
+                && (header.batch_length >= stored_length
+                    || is_stored_length_wrong && header.compression() != Some(Compression::None));
+            if (flipped_bits == 0 || self.ends_at_boundary(position, &header)?)
                 && self.reader.check_crc(position, &header)?.is_ok()
-                && (!is_shorter && (header.batch_length ^ stored_length).count_ones() <= 1
-                    || self.is_whole(position, &header)?)
+                && (is_explained || self.is_whole(position, &header)?)
             {
                 return Ok(Some((header, Some(0))));
             }
@@ -269,12 +272,13 @@ impl SegmentScanner {
         Ok(as_stored.filter(|(_, flipped)| flipped.is_some() || !is_length_torn))
     }
 
-    /// Returns whether a batch with a matching CRC is more than the start of a torn one. A producer can give the start
-    /// of its batch the CRC of the whole, and put a forged batch behind it.
+    fn ends_at_boundary(&self, position: u64, header: &BatchHeader) -> io::Result<bool> {
+        let end = position + header.size() as u64;
+        Ok(end == self.size || self.reader.has_header_at(end)?)
+    }
+
+    /// Returns whether a batch is uncompressed, and ends with its last record.
     fn is_whole(&mut self, position: u64, header: &BatchHeader) -> io::Result<bool> {
-        if self.facts.expected.offset < self.facts.synced_below {
-            return Ok(true);
-        }
         let records = self.bytes(position + HEADER_BYTES as u64..position + header.size() as u64)?;
         Ok(header.compression() == Some(Compression::None) && are_records(records, header.record_count))
     }

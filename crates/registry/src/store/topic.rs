@@ -115,7 +115,12 @@ pub(super) async fn check(admin: &Admin) -> Result<TopicId, Failure> {
         return Err(unusable("it must have one partition. If it has no schemas, delete it"));
     }
     for described in admin.describe_configs(&[ConfigResource::Topic(TOPIC.to_owned())]).await? {
-        if described.entries?.get("cleanup.policy").and_then(|entry| entry.value.as_deref()) != Some("compact") {
+        let entries = described.entries?;
+        let value = |key: &str| entries.get(key).and_then(|entry| entry.value.as_deref());
+        if value("unclean.leader.election.enable") == Some("true") {
+            return Err(unusable("an election could lose schemas. Set its unclean.leader.election.enable to false"));
+        }
+        if value("cleanup.policy") != Some("compact") {
             return Err(unusable("retention would delete its schemas. Set its cleanup.policy to compact"));
         }
     }

@@ -22,7 +22,7 @@ use crate::{
     transaction_index::TXN_CHECKSUM,
 };
 use protocol::{
-    ids::Offset,
+    ids::{Offset, WallMillis},
     record_batch::{BatchHeader, is_legacy_message},
 };
 use runtime::disk::OpenMode;
@@ -79,8 +79,12 @@ impl LogLoader {
     /// segment, which the one at `next` follows. They were synced with it, and its last batch ties them to it. A log that was
     /// read-only has been synced without them.
     pub(super) fn has_stored_state(&self, segment: &Segment, next: Option<Offset>) -> bool {
+        let Some(next) = next.filter(|next| *next <= self.synced_below) else { return false };
+        let snapshot = super::read_snapshot((&self.disk, &self.directory), next, &self.config, WallMillis(0));
+        let has_no_markers =
+            snapshot.ok().flatten().is_some_and(|it| it.iter().all(|(_, producer)| producer.coordinator_epoch.0 < 0));
         !self.has(Marker::Unrecovered)
-            && next.is_some_and(|next| next <= self.synced_below)
+            && (has_no_markers || self.transaction_indexes.contains(&segment.base_offset))
             && segment.damage.iter().all(|it| it.positions.end < segment.size)
     }
 

@@ -453,3 +453,16 @@ fn recovery_accepts_no_batch_from_record_of_torn_batch() {
         assert_eq!((log.is_damaged(), log.log_end_offset()), (false, Offset(0)));
     });
 }
+
+#[test]
+fn scrub_accepts_no_batch_from_record_of_damaged_batch() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, LogConfig::default()).await;
+        leader_append(&mut log, batch_with_forged_batch(), 0).expect("disk is healthy");
+        leader_append(&mut log, plain_batch(5, 0), 0).expect("disk is healthy");
+        let file = disk.open(&segments(&device)[0], runtime::disk::OpenMode::Existing).expect("disk is healthy");
+        file.write_at(&[0], 1000).expect("disk is healthy");
+        scrub(&mut log);
+        assert_eq!(damaged(&log), [0]);
+    });
+}

@@ -48,7 +48,11 @@ impl TemporaryMinIsr {
         let topics: Vec<String> = self.0.keys().cloned().collect();
         for topic in topics {
             if !running.keys().any(|tp| *tp.topic == *topic) {
-                alter(admin, &topic, AlterConfigOp::Delete).await?;
+                // An operator may have set another value meanwhile. A broker's metadata may still show none.
+                let current = describe(admin, &topic).await?.as_ref().and_then(read);
+                if current.is_none_or(|(value, is_inherited)| is_inherited || value == self.0[&topic]) {
+                    alter(admin, &topic, AlterConfigOp::Delete).await?;
+                }
                 self.0.remove(&topic);
             }
         }
@@ -76,6 +80,11 @@ async fn alter(admin: &Admin, topic: &str, change: AlterConfigOp) -> Result<(), 
     errors.find(|error| error.code() != Some(ErrorCode::UnknownTopicOrPartition)).map_or(Ok(()), Err)
 }
 
+async fn describe(admin: &Admin, topic: &str) -> Result<Option<ConfigEntry>, ClientError> {
+    let described = admin.describe_configs(&[ConfigResource::Topic(topic.to_owned())]).await?.pop();
+    Ok(described.and_then(|it| it.entries.ok()?.remove(KEY)))
+}
+
 /// Returns the value that applies to a topic, and whether the topic inherits it.
 fn read(entry: &ConfigEntry) -> Option<(usize, bool)> {
     Some((entry.value.as_ref()?.parse().ok()?, entry.source != ConfigSource::DynamicTopic.code()))
@@ -83,8 +92,7 @@ fn read(entry: &ConfigEntry) -> Option<(usize, bool)> {
 
 /// Warns if a topic's own value is below that of the brokers and below `factor`, as an interrupted run leaves it.
 pub async fn warn_if_lowered(admin: &Admin, topic: &str, factor: usize) -> Result<(), ClientError> {
-    let described = admin.describe_configs(&[ConfigResource::Topic(topic.to_owned())]).await?.pop();
-    let Some(entry) = described.and_then(|it| it.entries.ok()?.remove(KEY)) else { return Ok(()) };
+    let Some(entry) = describe(admin, topic).await? else { return Ok(()) };
     let inherited = entry.synonyms.get(1).and_then(|it| it.value.as_ref()?.parse::<usize>().ok());
     if let (Some((own, false)), Some(inherited)) = (read(&entry), inherited)
         && own < inherited.min(factor)
