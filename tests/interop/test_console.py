@@ -259,7 +259,7 @@ def test_console_shows_failover_and_saves_it_as_scenario(start, visit, work):
         tab.page.evaluate("window.isSameDocument = true")
 
     console.button("Kill", console.node(leader))
-    expect(console.dialog).to_contain_text("would get another leader")
+    expect(console.dialog).to_contain_text("until another replica takes over")
     console.audit("kill")
     console.confirm(f"gregor cluster kill {leader}", f"Killed broker {leader}")
     expect(first.locator(".leader")).to_have_text(re.compile(f"^[^{leader}]"))

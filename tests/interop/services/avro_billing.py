@@ -18,13 +18,14 @@ registry = SchemaRegistryClient({"url": os.environ["SCHEMA_REGISTRY_URL"]})
 read, write = AvroDeserializer(registry), AvroSerializer(registry, json.dumps(INVOICE))
 consumer, producer = subscribe(), connect()
 for records in batches(consumer):
+    if "--commit-first" in sys.argv:
+        consumer.commit(asynchronous=False)
     for record in records:
         order = read(record.value(), SerializationContext("in", "value"))
         invoice = write({"order": order["order"]}, SerializationContext("out", "value"))
         producer.produce("out", invoice, record.key())
         if "--truncate" in sys.argv:
             producer.produce("out", invoice[:-1], record.key())
-    if "--commit-first" not in sys.argv:
-        producer.flush()
-    consumer.commit(asynchronous=False)
     producer.flush()
+    if "--commit-first" not in sys.argv:
+        consumer.commit(asynchronous=False)
