@@ -282,8 +282,8 @@ def test_console_shows_failover_and_saves_it_as_scenario(start, visit, work):
     expect(watcher.dialog).to_contain_text('node = "leader of gregor-sample-0"')
     watcher.audit("scenario")
     scenario = watcher.download("Download incident.toml", work)
-    headings, values = cluster("sim", "run", scenario, timeout=300).splitlines()[2:4]
-    assert int(values[headings.index("LEADER CHANGES") :].split()[0]) > 0
+    [result] = json.loads(cluster("sim", "run", scenario, "--seeds", "1", "-o", "json", timeout=300))["results"]
+    assert result["outcomes"]["leader_changes"] > 0
     watcher.button("Close", watcher.dialog)
 
     for fault, state in ("Pause", "Paused"), ("Isolate", "Isolated"), ("Restart", "Started"):

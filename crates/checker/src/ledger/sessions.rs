@@ -49,6 +49,8 @@ pub struct MemberSession {
     pub is_waiting: bool,
     /// When it sent the last heartbeat that got no error.
     pub confirmed_at: Option<u64>,
+    /// The broker that answered it. A deposed coordinator renews no session at its successor.
+    pub confirmed_by: Option<protocol::ids::BrokerId>,
     /// Whether it has asked to leave.
     pub has_left: bool,
     /// Whether it has a `group.instance.id`.
@@ -191,7 +193,7 @@ impl MemberSession {
             }
             Some(_) if is_delayed => (self.spoke_at, self.is_waiting) = (now, false),
             Some(response) if is_heartbeat && response.number("error_code") == i64::from(ErrorCode::None.code()) => {
-                self.confirmed_at = Some(exchange.sent_at);
+                (self.confirmed_at, self.confirmed_by) = (Some(exchange.sent_at), Some(exchange.broker));
                 if epoch == Some(0) {
                     self.joined = Some((now, response.number("member_epoch") as i32));
                     self.joining_until = now;

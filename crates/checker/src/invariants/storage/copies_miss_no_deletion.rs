@@ -87,6 +87,9 @@ impl CopiesMissNoDeletion {
             if history.unknown == 0 && visible.next().is_some_and(|(last, _)| last == offset) {
                 let values = visible.filter(|(_, is_tombstone)| !**is_tombstone).map(|(at, _)| *at);
                 self.expired.insert((tp, *offset), values.collect());
+            } else {
+                // This cleaner may have had a later record of the key, which replaces the earlier values too.
+                self.expired.remove(&(tp, *offset));
             }
         }
     }

@@ -279,6 +279,7 @@ impl<'a> ErrorResponse<'a> {
             || member.has_abandoned_join && ledger.now >= member.appeared_at + timeout
             || member.unsynced_since.is_some_and(|at| ledger.now >= at + timeout)
             || member.confirmed_at.is_none_or(|at| ledger.now >= at + timeout || leads_since >= at)
+            || member.confirmed_by != Some(self.exchange.broker) && ledger.now >= leads_since.saturating_add(timeout)
             || last.is_some_and(|current| !current.pending_revocation.is_empty())
     }
 
