@@ -105,6 +105,8 @@ pub struct Replica {
     pub found_damaged: Vec<(Offset, Offset)>,
     /// Whether a rebuilt copy has replaced the log, and a power loss may still undo that.
     is_being_replaced: bool,
+    /// Whether the broker has stopped or crashed, and has not opened the log since.
+    is_closed: bool,
     /// The batches that the log recovery in progress has scanned.
     recovered: Vec<Batch>,
     /// The offset up to which the log is known to match the committed log.
@@ -372,7 +374,7 @@ impl Ledger {
                 let node = self.nodes.entry(BrokerId(*broker)).or_default();
                 (node.running, node.broker_epoch) = (false, None);
                 for replica in node.replicas.values_mut() {
-                    replica.leading = None;
+                    (replica.leading, replica.is_closed) = (None, true);
                     // An interrupted log recovery starts over.
                     replica.recovered.clear();
                     replica.unclean = true;
@@ -395,7 +397,7 @@ impl Ledger {
                 let node = self.nodes.entry(BrokerId(*broker)).or_default();
                 node.has_stopped_unregistered = node.broker_epoch.is_none();
                 (node.running, node.broker_epoch) = (false, None);
-                node.replicas.values_mut().for_each(|replica| replica.leading = None);
+                node.replicas.values_mut().for_each(|replica| (replica.leading, replica.is_closed) = (None, true));
             }
             ClusterEvent::Started { broker } => self.nodes.entry(BrokerId(*broker)).or_default().running = true,
             ClusterEvent::Operation { what } => {

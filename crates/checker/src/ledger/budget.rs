@@ -242,7 +242,8 @@ impl Ledger {
         let is_compacted = self.cleaned(tp).is_some_and(|cleaned| cleaned.has_removals());
         let supplies = |id: BrokerId, batch: &Batch| {
             let has = |peer: &Replica| {
-                peer.log.at(batch.base_offset) == Some(batch)
+                !peer.is_closed
+                    && peer.log.at(batch.base_offset) == Some(batch)
                     && peer.log_start_offset <= batch.base_offset.max(own.log_start_offset)
             };
             let is_intact = if is_compacted {

@@ -22,7 +22,9 @@ impl Ledger {
                 }
                 self.written_crcs.entry(tp).or_default().entry((*leader_epoch, *base_offset)).or_insert(crc);
                 let node = self.nodes.entry(broker).or_default();
-                node.replicas.entry(tp).or_default().log_event(cleaned, event);
+                let replica = node.replicas.entry(tp).or_default();
+                replica.is_closed &= !matches!(event, LogEvent::Opened { .. });
+                replica.log_event(cleaned, event);
             }
             LogEvent::Synced { up_to, .. } => {
                 // A sync that was in progress when its log was deleted still completes.
