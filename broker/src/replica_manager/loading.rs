@@ -166,6 +166,12 @@ impl ReplicaManager {
                 Err(cause) => fail_during_load(number, opened, cause, &mut logs),
             }
         }
+        // The metadata may already have the target of a move, so the controller cannot tell that the source is missing.
+        for (topic, index, _) in &interrupted {
+            if !logs.iter().any(|log| **log.topic() == **topic && log.id().partition == *index) {
+                corrupt_logs.insert((topic.clone(), *index));
+            }
+        }
         let unclaimed = deduplicate_logs(logs, &opened).await?;
         sometimes!(proof.is_some(), "a broker starts with proof of a clean shutdown");
         let partitions = Self {
