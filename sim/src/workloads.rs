@@ -452,7 +452,9 @@ impl ClientSpec {
             WorkloadKind::Minimal => Box::pin(minimal::run(cluster, self, number)).await,
             WorkloadKind::Reread => reread::run(cluster, self, number).await,
             WorkloadKind::Raw => raw::run(cluster, workload, partitions, tenants.is_some(), stopping).await,
-            WorkloadKind::Tenant => Box::pin(tenant::run(cluster, workload, partitions, number, stopping)).await,
+            WorkloadKind::Tenant => {
+                Box::pin(tenant::run(cluster, workload, partitions, number, stopping, self.pending.clone())).await
+            }
             WorkloadKind::Acls => {
                 acls::run(cluster, &topic.name, tenants.as_deref().unwrap_or_default(), stopping).await
             }

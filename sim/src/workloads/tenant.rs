@@ -51,12 +51,20 @@ struct Tenant {
     positions: SortedMap<PartitionIndex, Offset>,
     /// The id of the session that the latest fetch has opened.
     session_id: Option<i32>,
+    pending: super::PendingOperations,
 }
 
-pub(super) async fn run(cluster: Cluster, workload: &Workload, partitions: i32, writer: u32, stopping: Shutdown) {
+pub(super) async fn run(
+    cluster: Cluster,
+    workload: &Workload,
+    partitions: i32,
+    writer: u32,
+    stopping: Shutdown,
+    pending: super::PendingOperations,
+) {
     cluster.track(&workload.topic);
     let (connections, positions) = Default::default();
-    let mut tenant = Tenant { cluster, writer, sent: 0, connections, positions, session_id: None };
+    let mut tenant = Tenant { cluster, writer, sent: 0, connections, positions, session_id: None, pending };
     let pause = Duration::from_nanos(1_000_000_000 / u64::from(workload.rate_per_s.max(1)));
     loop {
         runtime::select! {

@@ -93,7 +93,9 @@ impl Tenant {
             .with_partition_data(vec![data.with_records(Some(records))]);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(WAIT_MS).with_topic_data(vec![topic]);
         observe::emit(|| ClientEvent::SendInvoked { to: to.clone(), tag, safe: false, keyed: None });
+        self.pending.send(tag, &to);
         let response = connection.call_at(version, &request).await.ok();
+        self.pending.complete(tag);
         let result = response.as_ref().and_then(|response| response.responses.first()?.partition_responses.first());
         observe::emit(|| match result {
             Some(result) if result.error_code == ErrorCode::None.code() => {
