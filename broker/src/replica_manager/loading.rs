@@ -166,12 +166,7 @@ impl ReplicaManager {
                 Err(cause) => fail_during_load(number, opened, cause, &mut logs),
             }
         }
-        // The metadata may already have the target of a move, so the controller cannot tell that the source is missing.
-        for (topic, index, _) in &interrupted {
-            if !logs.iter().any(|log| **log.topic() == **topic && log.id().partition == *index) {
-                corrupt_logs.insert((topic.clone(), *index));
-            }
-        }
+        corrupt_logs.extend(moves_without_source(&interrupted, &logs));
         let unclaimed = deduplicate_logs(logs, &opened).await?;
         sometimes!(proof.is_some(), "a broker starts with proof of a clean shutdown");
         let partitions = Self {
@@ -205,6 +200,16 @@ impl ReplicaManager {
             channels,
         })
     }
+}
+
+/// Returns the partitions of which only the unfinished copy of a move is left. The metadata may already have its
+/// directory, so the controller cannot tell that the log is missing.
+fn moves_without_source(
+    interrupted: &[(String, PartitionIndex, usize)],
+    logs: &[Arc<Partition>],
+) -> impl Iterator<Item = (String, PartitionIndex)> {
+    let moved = interrupted.iter().map(|(topic, index, _)| (topic.clone(), *index));
+    moved.filter(move |(topic, index)| !logs.iter().any(|log| log.id().partition == *index && **log.topic() == **topic))
 }
 
 /// Locks and opens every log directory. Returns the open directories and the disks that failed. A disk failure is
