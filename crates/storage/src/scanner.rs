@@ -1,7 +1,8 @@
 //! The verifying scan of a segment file, which divides it into intact batches and damaged ranges.
 //!
 //! The scan never searches bytes for a batch, because a producer can put one into a record. After an invalid batch it
-//! continues only where that batch's length or the offset index says that the broker wrote one.
+//! continues only where that batch's length or the offset index says that the broker wrote one. To restore a destroyed
+//! length it does search for the next base offset, but the damaged batch's own CRC and records must confirm the result.
 
 mod validation;
 
