@@ -82,7 +82,7 @@ async fn append(
     let committer = Committer {
         member: request.member_id.as_str().into(),
         instance: owned(request.group_instance_id.as_ref()),
-        generation_or_member_epoch: request.generation_id,
+        generation_or_member_epoch: request.generation_id_or_member_epoch,
         api_version,
         is_transactional: true,
     };

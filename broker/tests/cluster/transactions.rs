@@ -176,7 +176,7 @@ impl TestClient {
             .with_producer_id(self.id.into())
             .with_producer_epoch(self.epoch)
             .with_group_id(GroupId(text(GROUP)))
-            .with_generation_id(generation)
+            .with_generation_id_or_member_epoch(generation)
             .with_topics(vec![topic.with_partitions(partitions.into())]);
         let mut code = ErrorCode::None;
         eventually("the outcome of TxnOffsetCommit", async || {

@@ -151,7 +151,7 @@ impl State {
             return Err(ErrorCode::TransactionAbortable);
         }
         transactions.open(producer)?;
-        let code = self.group.check(&request.member_id, request.generation_id);
+        let code = self.group.check(&request.member_id, request.generation_id_or_member_epoch);
         if !request.member_id.is_empty() && !code.is_none() {
             return Err(code);
         }

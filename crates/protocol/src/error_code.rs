@@ -22,7 +22,7 @@ macro_rules! error_codes {
             /// All error codes, in numeric order.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// Returns the error with this number, or `None` if Kafka 4.3 does not define it.
+            /// Returns the error with this number, or `None` if Kafka 4.4 does not define it.
             pub const fn from_code(code: i16) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$variant),)*
@@ -192,6 +192,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", permanent, "The supplied topology epoch is invalid.";
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", permanent, "The supplied topology epoch is outdated.";
     ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", retriable, "The limit of share sessions has been reached.";
+    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", permanent, "DeleteGroups could not complete; see the error message on the per-group result for details.";
+    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", permanent, "The broker could not process the topology description update; see the error message for details.";
+    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", permanent, "The given controller ID was not registered.";
 }
 
 impl ErrorCode {
@@ -236,7 +239,7 @@ mod tests {
         for error in ErrorCode::ALL {
             assert_eq!(ErrorCode::from_code(error.code()), Some(*error));
         }
-        assert_eq!(ErrorCode::ALL.len(), 135);
+        assert_eq!(ErrorCode::ALL.len(), 138);
         assert_eq!(ErrorCode::from_code(-2), None);
         assert_eq!(ErrorCode::from_code(30_000), None);
         assert_eq!(ErrorCode::from_wire(30_000), ErrorCode::UnknownServerError);
@@ -245,7 +248,7 @@ mod tests {
     #[test]
     fn error_codes_are_contiguous_and_ascending() {
         let codes: Vec<i16> = ErrorCode::ALL.iter().map(|error| error.code()).collect();
-        assert_eq!(codes, (-1..=133).collect::<Vec<i16>>());
+        assert_eq!(codes, (-1..=136).collect::<Vec<i16>>());
     }
 
     #[test]

@@ -19,6 +19,7 @@ pub mod quota;
 pub mod record_batch;
 pub mod security;
 pub mod security_errors;
+pub mod share;
 pub mod topic_name;
 pub mod transaction;
 pub mod tree;

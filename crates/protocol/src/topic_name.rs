@@ -4,6 +4,8 @@
 pub const LENGTH_MAX: usize = 249;
 /// The internal topic that stores group metadata and committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The internal topic that stores the delivery state of share groups.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// The reason that a topic name is invalid. The messages follow Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

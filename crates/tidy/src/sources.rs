@@ -33,7 +33,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("controller", &["protocol", "metadata", "connection", "requests", "runtime", "security", "instrumentation"]),
     ("groups", &["protocol", "instrumentation"]),
     ("transactions", &["protocol", "instrumentation"]),
-    ("broker-event", &["protocol", "metadata", "storage", "groups", "transactions", "runtime"]),
+    ("shares", &["protocol", "instrumentation"]),
+    ("broker-event", &["protocol", "metadata", "storage", "groups", "shares", "transactions", "runtime"]),
     (
         "broker",
         &[
@@ -43,6 +44,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "storage",
             "groups",
             "transactions",
+            "shares",
             "connection",
             "requests",
             "runtime",
@@ -92,6 +94,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "storage",
             "groups",
             "transactions",
+            "shares",
             "broker-event",
             "client",
             "history",
@@ -233,6 +236,7 @@ const MUTATED: &[&str] = &[
     "broker/src/replication/",
     "controller/src/",
     "crates/groups/src/",
+    "crates/shares/src/",
     "crates/transactions/src/",
 ];
 

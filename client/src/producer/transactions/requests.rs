@@ -136,7 +136,7 @@ impl<'a> CoordinatorClient<'a> {
             .with_producer_id(producer.id.into())
             .with_producer_epoch(producer.epoch.0)
             .with_group_id(GroupId(text(&group.group_id)))
-            .with_generation_id(group.generation.0)
+            .with_generation_id_or_member_epoch(group.generation.0)
             .with_member_id(text(&group.member_id.0))
             .with_group_instance_id(group.instance_id.as_deref().map(text))
             .with_topics(by_topic(entries, topic));

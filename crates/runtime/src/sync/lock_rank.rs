@@ -32,6 +32,12 @@ lock_order! {
     ShardMap;
     /// A coordinator's shard, which appends to its partition while it is locked.
     Shard;
+    /// The share sessions of a broker.
+    ShareSessions;
+    /// The share partitions that a broker leads.
+    SharePartitionMap;
+    /// The delivery state of one share partition.
+    SharePartition;
     /// A broker's replicas. It is released before a partition is locked, whose holder may be blocked on a disk.
     ReplicaMap,
     /// The state of the harness around a user's service.
