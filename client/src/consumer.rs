@@ -527,19 +527,10 @@ impl BufferedFetch {
     /// Appends up to `limit` records to `records`. Returns true if the fetch is exhausted.
     fn drain(&mut self, limit: usize, records: &mut Vec<ConsumerRecord>) -> Result<bool, BatchError> {
         for _ in 0..limit {
-            let Some((leader_epoch, record)) = self.fetched.next_record()? else { return Ok(true) };
-            records.push(ConsumerRecord {
-                topic: self.partition.topic.clone(),
-                topic_id: self.topic_id,
-                partition: self.partition.partition,
-                offset: record.offset,
-                leader_epoch,
-                timestamp: record.timestamp,
-                timestamp_type: self.fetched.timestamp_type(),
-                key: record.key,
-                value: record.value,
-                headers: record.headers,
-            });
+            let Some(record) = self.fetched.next_consumer_record(&self.partition, self.topic_id)? else {
+                return Ok(true);
+            };
+            records.push(record);
         }
         Ok(false)
     }

@@ -1,5 +1,5 @@
-//! A Kafka client for tokio: a [`producer`] with [transactions](producer::transactions), a [`consumer`] and an [`admin`]
-//! client.
+//! A Kafka client for tokio: a [`producer`] with [transactions](producer::transactions), a [`consumer`], a
+//! [`share_consumer`] and an [`admin`] client.
 //!
 //! ```no_run
 //! use gregor_client::{Cluster, ClusterOptions, Producer, ProducerOptions, ProducerRecord};
@@ -35,6 +35,7 @@ pub mod consumer;
 mod fake;
 pub mod producer;
 pub mod retry;
+pub mod share_consumer;
 mod wire;
 
 pub use admin::{Admin, NewTopic};
@@ -52,6 +53,10 @@ pub use producer::{
     TransactionIdentity, TransactionMisuse, TransactionOperation, UnansweredRequests,
 };
 pub use retry::Backoff;
+pub use share_consumer::{
+    AcknowledgementMode, AcknowledgementOutcome, AcknowledgementResult, AcquireMode, ShareConsumer, ShareConsumerError,
+    ShareConsumerOptions, ShareRecord,
+};
 
 // The types of other crates that this API uses, so that an application needs no second dependency.
 pub use bytes::Bytes;
@@ -64,6 +69,7 @@ pub use protocol::compression::Compression;
 pub use protocol::error_code::ErrorCode;
 pub use protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 pub use protocol::record_batch::{RecordHeader, TimestampType};
+pub use protocol::share::AcknowledgeType;
 pub use runtime::{sync::watch, time::Instant};
 pub use security::{ClientSecurity, SecurityConfigError, SecuritySettings};
 pub use uuid::Uuid;

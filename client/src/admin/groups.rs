@@ -1,14 +1,16 @@
-//! Consumer group administration: lists, describes and deletes groups, and manages their committed offsets.
+//! Group administration: lists, describes and deletes consumer groups and share groups, and manages their offsets.
 //!
 //! ListGroups goes to every broker. A request for a specific group goes to that group's coordinator.
 
 mod description;
 mod offsets;
+mod share_offsets;
 
 pub use description::{
     DescribedMemberEpoch, GroupDescription, GroupEpoch, GroupListing, GroupState, GroupType, MemberDescription,
 };
 pub use offsets::PartitionResults;
+pub use share_offsets::SharePartitionOffset;
 
 use super::call::Destination;
 use super::coordinators::{AdminApiHandler, is_coordinator_error};
@@ -20,7 +22,8 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest, DeleteGroupsResponse,
-    DescribeGroupsRequest, DescribeGroupsResponse, GroupId, ListGroupsRequest,
+    DescribeGroupsRequest, DescribeGroupsResponse, GroupId, ListGroupsRequest, ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse,
 };
 use runtime::time::{self, Instant};
 
@@ -75,18 +78,25 @@ impl Admin {
         Ok(listed)
     }
 
-    /// Describes consumer groups, as `Admin.describeConsumerGroups` does: with ConsumerGroupDescribe (KIP-848) first,
-    /// and with DescribeGroups for classic groups.
+    /// Describes groups of any type: with ConsumerGroupDescribe (KIP-848) first, then with DescribeGroups for classic
+    /// groups, and with ShareGroupDescribe.
     ///
     /// # Errors
     /// Errors are returned per group: `GROUP_ID_NOT_FOUND` if the group does not exist.
     pub async fn describe_groups(&self, groups: &SortedSet<String>) -> AdminResults<GroupDescription> {
         let deadline = time::now() + self.timeout;
         let mut results = self.call_coordinators(&DescribeConsumerGroupsHandler, groups, deadline).await;
-        let others = results.iter().filter(|(_, result)| result.as_ref().is_err_and(may_be_classic));
-        let others: SortedSet<String> = others.map(|(group, _)| group.clone()).collect();
+        let not_found = |results: &AdminResults<GroupDescription>| -> SortedSet<String> {
+            results.iter().filter(|(_, result)| may_have_other_type(result)).map(|(group, _)| group.clone()).collect()
+        };
+        let others = not_found(&results);
         if !others.is_empty() {
             results.extend(self.call_coordinators(&DescribeClassicGroupsHandler, &others, deadline).await);
+        }
+        let others = not_found(&results);
+        if !others.is_empty() {
+            let described = self.call_coordinators(&DescribeShareGroupsHandler, &others, deadline).await;
+            results.extend(described.into_iter().filter(|(_, result)| !may_have_other_type(result)));
         }
         results
     }
@@ -102,11 +112,12 @@ impl Admin {
     }
 }
 
-/// Returns whether a group for which ConsumerGroupDescribe failed with `error` may be a classic group.
-fn may_be_classic(error: &ClientError) -> bool {
-    match error {
-        ClientError::UnsupportedVersion { .. } => true,
-        other => matches!(other.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)),
+/// Returns whether the API for another type of group may find a group with this result.
+fn may_have_other_type(result: &Result<GroupDescription, ClientError>) -> bool {
+    match result {
+        Ok(_) => false,
+        Err(ClientError::UnsupportedVersion { .. }) => true,
+        Err(other) => matches!(other.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)),
     }
 }
 
@@ -153,6 +164,27 @@ impl AdminApiHandler for DescribeClassicGroupsHandler {
     ) -> AdminResults<GroupDescription> {
         let described = response.groups.iter();
         described.map(|group| (group.group_id.to_string(), GroupDescription::from_classic(broker, group))).collect()
+    }
+}
+
+struct DescribeShareGroupsHandler;
+
+impl AdminApiHandler for DescribeShareGroupsHandler {
+    type Request = ShareGroupDescribeRequest;
+    type Output = GroupDescription;
+
+    fn build_request(&self, groups: &[&str], _version: i16) -> ShareGroupDescribeRequest {
+        ShareGroupDescribeRequest::default().with_group_ids(ids(groups))
+    }
+
+    fn handle_response(
+        &self,
+        broker: BrokerId,
+        _groups: &[&str],
+        response: ShareGroupDescribeResponse,
+    ) -> AdminResults<GroupDescription> {
+        let described = response.groups.iter();
+        described.map(|group| (group.group_id.to_string(), GroupDescription::from_share(broker, group))).collect()
     }
 }
 

@@ -4,9 +4,10 @@
 //! still advances past them. Source: Kafka's `CompletedFetch`.
 
 use super::positions::FetchPosition;
+use crate::{ConsumerRecord, PartitionName};
 use bytes::Bytes;
 use collections::SortedSet;
-use protocol::ids::{LeaderEpoch, Offset, ProducerId};
+use protocol::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
 use protocol::record_batch::{
     BatchError, BatchHeader, EndTransactionMarker, Record, TimestampType, batches, check_crc, records,
 };
@@ -74,9 +75,24 @@ impl CompletedFetch {
         self.position
     }
 
-    /// Returns the timestamp type of the record returned last.
-    pub fn timestamp_type(&self) -> TimestampType {
-        self.timestamp_type
+    /// Like [`Self::next_record`], in the form that a poll returns.
+    pub(crate) fn next_consumer_record(
+        &mut self,
+        tp: &PartitionName,
+        topic_id: TopicId,
+    ) -> Result<Option<ConsumerRecord>, BatchError> {
+        Ok(self.next_record()?.map(|(leader_epoch, record)| ConsumerRecord {
+            topic: tp.topic.clone(),
+            topic_id,
+            partition: tp.partition,
+            offset: record.offset,
+            leader_epoch,
+            timestamp: record.timestamp,
+            timestamp_type: self.timestamp_type,
+            key: record.key,
+            value: record.value,
+            headers: record.headers,
+        }))
     }
 
     /// Returns the next record and its leader epoch, or `None` if the fetch is exhausted.

@@ -1,4 +1,4 @@
-//! Pure. The result types of the admin client for consumer groups, independent of the wire format.
+//! Pure. The result types of the admin client for groups, independent of the wire format.
 
 use crate::ClientError;
 use crate::PartitionName;
@@ -8,7 +8,9 @@ use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::list_groups_response::ListedGroup;
-use protocol::messages::{StrBytes, consumer_group_describe_response, describe_groups_response};
+use protocol::messages::{
+    StrBytes, consumer_group_describe_response, describe_groups_response, share_group_describe_response,
+};
 use std::fmt;
 
 /// The rebalance protocol of a group (Kafka's `GroupType`).
@@ -18,6 +20,8 @@ pub enum GroupType {
     Classic,
     /// The consumer protocol: the coordinator computes the assignment (KIP-848).
     Consumer,
+    /// A share group: the members share partitions, and acknowledge single records (KIP-932).
+    Share,
     /// A type that this client does not recognize, by name.
     Other(String),
 }
@@ -28,6 +32,7 @@ impl GroupType {
         match name.to_ascii_lowercase().as_str() {
             "classic" => Self::Classic,
             "consumer" => Self::Consumer,
+            "share" => Self::Share,
             _ => Self::Other(name.to_owned()),
         }
     }
@@ -38,6 +43,7 @@ impl fmt::Display for GroupType {
         f.write_str(match self {
             Self::Classic => "Classic",
             Self::Consumer => "Consumer",
+            Self::Share => "Share",
             Self::Other(name) => name,
         })
     }
@@ -171,9 +177,9 @@ pub struct GroupDescription {
     pub assignor: String,
     /// The broker that manages the group's membership and offsets.
     pub coordinator: BrokerId,
-    /// The group epoch. Only for the consumer protocol.
+    /// The group epoch. A classic group has none.
     pub group_epoch: Option<GroupEpoch>,
-    /// The group epoch for which the target assignment was computed. Only for the consumer protocol.
+    /// The group epoch for which the target assignment was computed. A classic group has none.
     pub target_assignment_epoch: Option<GroupEpoch>,
     /// The members, sorted by member id.
     pub members: Vec<MemberDescription>,
@@ -194,7 +200,7 @@ pub struct MemberDescription {
     pub assignment: SortedSet<PartitionName>,
     /// The target assignment. Only for the consumer protocol.
     pub target_assignment: Option<SortedSet<PartitionName>>,
-    /// The member epoch. Only for the consumer protocol.
+    /// The member epoch. A classic group has none.
     pub member_epoch: Option<DescribedMemberEpoch>,
     /// Whether a member of a consumer group uses the consumer protocol rather than the classic one; `None` if that is
     /// not reported.
@@ -227,8 +233,6 @@ impl GroupDescription {
             member_epoch: None,
             is_upgraded: None,
         });
-        let mut members: Vec<MemberDescription> = members.collect();
-        members.sort_by(|one, other| one.member_id.cmp(&other.member_id));
         Ok(Self {
             group_type: GroupType::Classic,
             state,
@@ -236,7 +240,7 @@ impl GroupDescription {
             coordinator,
             group_epoch: None,
             target_assignment_epoch: None,
-            members,
+            members: sorted(members.collect()),
         })
     }
 
@@ -260,8 +264,6 @@ impl GroupDescription {
                 _ => None,
             },
         });
-        let mut members: Vec<MemberDescription> = members.collect();
-        members.sort_by(|one, other| one.member_id.cmp(&other.member_id));
         Ok(Self {
             group_type: GroupType::Consumer,
             state: GroupState::from_name(&group.group_state),
@@ -269,18 +271,51 @@ impl GroupDescription {
             coordinator,
             group_epoch: Some(GroupEpoch(group.group_epoch)),
             target_assignment_epoch: Some(GroupEpoch(group.assignment_epoch)),
-            members,
+            members: sorted(members.collect()),
+        })
+    }
+
+    /// Converts a group from a ShareGroupDescribe response.
+    pub(super) fn from_share(
+        coordinator: BrokerId,
+        group: &share_group_describe_response::DescribedGroup,
+    ) -> Result<Self, ClientError> {
+        ClientError::check(group.error_code, group.error_message.as_deref())?;
+        let members = group.members.iter().map(|member| MemberDescription {
+            member_id: MemberId::from(member.member_id.as_str()),
+            instance_id: None,
+            client_id: member.client_id.to_string(),
+            client_host: member.client_host.to_string(),
+            assignment: (member.assignment.topic_partitions.iter())
+                .flat_map(|topic| names(topic.topic_name.as_str(), &topic.partitions))
+                .collect(),
+            target_assignment: None,
+            member_epoch: Some(DescribedMemberEpoch(member.member_epoch)),
+            is_upgraded: None,
+        });
+        Ok(Self {
+            group_type: GroupType::Share,
+            state: GroupState::from_name(&group.group_state),
+            assignor: group.assignor_name.to_string(),
+            coordinator,
+            group_epoch: Some(GroupEpoch(group.group_epoch)),
+            target_assignment_epoch: Some(GroupEpoch(group.assignment_epoch)),
+            members: sorted(members.collect()),
         })
     }
 }
 
+fn sorted(mut members: Vec<MemberDescription>) -> Vec<MemberDescription> {
+    members.sort_by(|one, other| one.member_id.cmp(&other.member_id));
+    members
+}
+
+fn names(topic: &str, indexes: &[i32]) -> impl Iterator<Item = PartitionName> {
+    indexes.iter().map(move |index| PartitionName::new(topic, PartitionIndex(*index)))
+}
+
 fn partitions(assignment: &consumer_group_describe_response::Assignment) -> SortedSet<PartitionName> {
-    let topics = assignment.topic_partitions.iter();
-    let named = topics.flat_map(|topic| {
-        let name = |index: &i32| PartitionName::new(topic.topic_name.as_str(), PartitionIndex(*index));
-        topic.partitions.iter().map(name)
-    });
-    named.collect()
+    assignment.topic_partitions.iter().flat_map(|topic| names(topic.topic_name.as_str(), &topic.partitions)).collect()
 }
 
 #[cfg(test)]

@@ -62,7 +62,11 @@ impl Admin {
         self.call_for_group(&DeleteGroupOffsetsHandler { partitions }, group).await
     }
 
-    async fn call_for_group<Q: AdminApiHandler>(&self, handler: &Q, group: &str) -> Result<Q::Output, ClientError> {
+    pub(super) async fn call_for_group<Q: AdminApiHandler>(
+        &self,
+        handler: &Q,
+        group: &str,
+    ) -> Result<Q::Output, ClientError> {
         let deadline = time::now() + self.timeout;
         let mut results = self.call_coordinators(handler, &SortedSet::from([group.to_owned()]), deadline).await;
         results.remove(group).expect("every requested group has a result")
@@ -135,7 +139,9 @@ fn offsets<'a>(
 }
 
 /// Returns the result of each partition. A coordinator error on any partition becomes the error of the whole group.
-fn partition_results(codes: impl Iterator<Item = (PartitionName, i16)>) -> Result<PartitionResults, ClientError> {
+pub(super) fn partition_results(
+    codes: impl Iterator<Item = (PartitionName, i16)>,
+) -> Result<PartitionResults, ClientError> {
     let mut results = PartitionResults::new();
     for (name, code) in codes {
         let failure = ClientError::from_code(code, None);

@@ -83,7 +83,7 @@ fn state(text: &str) -> Result<GroupState, String> {
 
 fn kind(text: &str) -> Result<GroupType, String> {
     match GroupType::from_name(text.trim()) {
-        GroupType::Other(name) if !["share", "streams"].iter().any(|known| name.eq_ignore_ascii_case(known)) => {
+        GroupType::Other(name) if !name.eq_ignore_ascii_case("streams") => {
             Err(format!("unknown group type {name}: expected classic, consumer, share or streams"))
         }
         known => Ok(known),
@@ -222,7 +222,7 @@ mod tests {
             state("happy").is_err_and(|message| message.contains("unknown group state happy: expected one of Empty, "))
         );
         assert_eq!(kind("Classic"), Ok(GroupType::Classic));
-        assert_eq!(kind("share"), Ok(GroupType::Other("share".to_owned())));
+        assert_eq!(kind("share"), Ok(GroupType::Share));
         assert!(kind("modern").is_err());
     }
 }
