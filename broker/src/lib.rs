@@ -38,7 +38,7 @@ use controller_link::ControllerLink;
 use handlers::{NodeLinks, Services};
 use inter_broker::InterBrokerClient;
 use lifecycle::{BrokerLifecycle, RegistrationInfo};
-use metadata::config::PropertyOrigin;
+use metadata::config::{PropertyOrigin, cordon};
 use metadata::delta::MetadataChanges;
 use metadata::image::{Image, supported_features, supported_metadata_versions};
 use metadata::record::{Endpoint, FeatureRange};
@@ -435,6 +435,7 @@ async fn heartbeats(
 async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: Shutdown) -> Result<(), BrokerFailure> {
     let apply_changes = |image: &Image, changes: &MetadataChanges| {
         services.partitions.apply(image, changes);
+        report_cordon(&services, image);
         services.coordinator.apply(image, changes);
         services.transactions.apply(image, changes);
     };
@@ -444,6 +445,21 @@ async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: 
         services.lifecycle.register_again(services.server_config.session_timeout).await;
     }
     followed
+}
+
+/// Tells the controller at once if the next image changes `cordoned.log.dirs`.
+fn report_cordon(services: &Services, next: &Image) {
+    let properties = &services.config.properties;
+    let value = cordon::value(next, properties);
+    if value == cordon::value(&services.metadata.image(), properties) {
+        return;
+    }
+    match cordon::validate(&value, properties) {
+        Ok(()) => tracing::info!(value, "cordoned log directories changed"),
+        // A client has set it at a controller, which knows no paths, or `log.dirs` has changed since.
+        Err(error) => tracing::warn!(value, %error, "broker ignores an entry of cordoned.log.dirs"),
+    }
+    services.lifecycle.heartbeat_now();
 }
 
 /// Runs the replica fetchers. With TLS they start once the broker serves, and so never trust a leader by a store that a

@@ -156,13 +156,18 @@ impl BrokerLifecycle {
         );
     }
 
+    /// Sends the next heartbeat without waiting for its interval.
+    pub fn heartbeat_now(&self) {
+        self.wakeup.notify_one();
+    }
+
     fn advance(&self, phase: LifecyclePhase) {
         self.state.send_modify(|state| state.advance(phase));
         self.wakeup.notify_one();
     }
 
     /// Registers and sends heartbeats until the controlled shutdown ends or `shutdown` is requested. Each heartbeat
-    /// lists the failed log directories.
+    /// lists the failed and the cordoned log directories.
     ///
     /// # Errors
     /// [`BrokerFailure::RegistrationRejected`] if the controller keeps rejecting the registration.
@@ -196,6 +201,7 @@ impl BrokerLifecycle {
                         let is_late = buggify!("late-directory-failure-report");
                         let failed = if is_late { Vec::new() } else { replicas.failed_directories() };
                         let known = MetadataCheckpoint { position: replicas.metadata_position(), ..Default::default() };
+                        let cordoned = replicas.cordoned_directories();
                         let request = BrokerHeartbeatRequest::default()
                             .with_unknown_tagged_field(MetadataCheckpoint::TAG, known.encode())
                             .with_broker_id(registration.node_id.into())
@@ -204,6 +210,7 @@ impl BrokerLifecycle {
                             .with_current_metadata_offset(metadata.image().offset().0 - 1)
                             .with_want_fence(want_fence)
                             .with_want_shut_down(want_shut_down)
+                            .with_cordoned_log_dirs(cordoned.map(|all| all.iter().map(|id| id.0).collect()))
                             .with_offline_log_dirs(failed.iter().map(|id| id.0).collect());
                         Some(Ok(self.heartbeat(&request, &link, interval).await))
                     }

@@ -31,8 +31,8 @@ use crate::partition::{
 };
 use crate::topic_configs::TopicConfigCache;
 use collections::{SortedMap, SortedSet};
-use metadata::config::Properties;
 use metadata::config::effective::{ConfigLayers, broker_long};
+use metadata::config::{Properties, cordon};
 use metadata::image::{Image, PartitionImage};
 use metadata::record::ConfigResource;
 use protocol::ids::{
@@ -96,6 +96,8 @@ pub struct DirectoryDescription {
     pub failed: bool,
     /// The number of quarantined logs and partial logs (`…-stray`).
     pub strays: usize,
+    /// Whether the directory receives no new replicas.
+    pub cordoned: bool,
 }
 
 #[derive(Default)]
@@ -198,15 +200,34 @@ impl ReplicaManager {
         self.directories.iter().filter(|directory| directory.has_failed()).map(|directory| directory.id).collect()
     }
 
+    /// Returns the ids of the cordoned log directories, or `None` while the metadata is from before this incarnation,
+    /// and may have an old configuration.
+    pub fn cordoned_directories(&self) -> Option<Vec<DirectoryId>> {
+        let image = self.context.image.get();
+        image.broker(self.context.local).filter(|broker| broker.incarnation_id == self.incarnation_id)?;
+        let value = cordon::value(&image, &self.properties);
+        let cordoned = self.directories.iter().filter(|directory| cordon::includes(&value, &directory.disk.root()));
+        Some(cordoned.map(|directory| directory.id).collect())
+    }
+
+    fn is_cordoned(&self, disk: &Disk) -> bool {
+        cordon::includes(&cordon::value(&self.context.image.get(), &self.properties), &disk.root())
+    }
+
     /// Describes all log directories in index order, followed by those that were unusable at startup.
     pub fn describe_directories(&self) -> Vec<DirectoryDescription> {
         let describe = |directory: &LogDirectory| DirectoryDescription {
             disk: directory.disk.clone(),
             failed: directory.has_failed(),
             strays: directory.strays.load(Ordering::Relaxed),
+            cordoned: self.is_cordoned(&directory.disk),
         };
-        let unusable =
-            self.unusable.iter().map(|disk| DirectoryDescription { disk: disk.clone(), failed: true, strays: 0 });
+        let unusable = self.unusable.iter().map(|disk| DirectoryDescription {
+            disk: disk.clone(),
+            failed: true,
+            strays: 0,
+            cordoned: self.is_cordoned(disk),
+        });
         self.directories.iter().map(describe).chain(unusable).collect()
     }
 

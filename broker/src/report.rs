@@ -266,6 +266,11 @@ fn directories(out: &mut MetricWriter<'_>, partitions: &ReplicaManager) -> fmt::
         "Log directories that have failed",
         directories.iter().filter(|directory| directory.failed).count(),
     )?;
+    out.gauge(
+        "kafka_log_logmanager_cordonedlogdirectorycount",
+        "Log directories that receive no new replicas",
+        directories.iter().filter(|directory| directory.cordoned).count(),
+    )?;
     let reports = partitions.all().into_iter().filter_map(|it| Some((it.unless_stalled(|| it.damage_report())??, it)));
     out.gauges(
         "gregor_log_damaged_offsets",

@@ -6,7 +6,8 @@ use super::{
 };
 use metadata::image::reported_features;
 use protocol::{
-    api::{Plane, api_versions_response, validate_client_software},
+    api::{Plane, api_versions_response, validate_api_versions},
+    error_code::ErrorCode,
     messages::{ApiVersionsRequest, ApiVersionsResponse},
 };
 use std::sync::Arc;
@@ -19,14 +20,19 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 }
 
 /// Returns the response, also before authentication. An invalid client software name or version gets `INVALID_REQUEST`.
+/// A client that expects another cluster or broker at this address gets `REBOOTSTRAP_REQUIRED` (KIP-1242).
 pub(crate) fn api_versions_for(
     services: &Services,
     plane: Plane,
     version: i16,
     request: &ApiVersionsRequest,
 ) -> ApiVersionsResponse {
-    if let Err(error) = validate_client_software(version, request) {
+    if let Err(error) = validate_api_versions(version, request) {
         return ApiVersionsResponse::default().with_error_code(error.code());
+    }
+    let own = (services.config.cluster_id.as_str(), services.config.node_id.0);
+    if request.cluster_id.as_deref().is_some_and(|cluster_id| (cluster_id, request.node_id) != own) {
+        return ApiVersionsResponse::default().with_error_code(ErrorCode::RebootstrapRequired.code());
     }
     let (finalized, supported) =
         reported_features(&services.metadata.image(), services.server_config.metadata_versions);

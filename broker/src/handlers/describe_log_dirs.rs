@@ -1,4 +1,4 @@
-//! DescribeLogDirs (35): the broker's log directories, and the replicas in each (KIP-113, KIP-827).
+//! DescribeLogDirs (35): the broker's log directories, and the replicas in each (KIP-113, KIP-827, KIP-1066).
 
 use super::{
     Services,
@@ -89,7 +89,7 @@ async fn describe(
     let topic = |(name, partitions): (Arc<str>, Vec<DescribeLogDirsPartition>)| {
         DescribeLogDirsTopic::default().with_name(topic_name(&name)).with_partitions(partitions)
     };
-    let result = result.with_topics(topics.into_iter().map(topic).collect());
+    let result = result.with_is_cordoned(directory.cordoned).with_topics(topics.into_iter().map(topic).collect());
     let disk = directory.disk;
     let queried = disk.clone();
     let space = runtime::select! {

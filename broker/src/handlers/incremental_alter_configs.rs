@@ -16,8 +16,8 @@ use protocol::{
     },
 };
 
-/// `AlterConfigOp.OpType.DELETE`
-const DELETE: i8 = 1;
+/// `AlterConfigOp.OpType.DELETE` and `SUBTRACT`, which bring no new value.
+const REMOVALS: [i8; 2] = [1, 3];
 
 impl ForwardedRequest for IncrementalAlterConfigsRequest {
     /// Forwards only the resources that pass local validation (`KafkaApis.handleIncrementalAlterConfigsRequest`,
@@ -26,7 +26,7 @@ impl ForwardedRequest for IncrementalAlterConfigsRequest {
         let node_id = forwarder.services.config.node_id;
         let own = self.resources.iter().filter(|resource| config_validation::is_own(node_id, resource_key(resource)));
         let changes = own.flat_map(|resource| &resource.configs).map(|config| {
-            (config.name.as_str(), config.value.as_deref().filter(|_| config.config_operation != DELETE))
+            (config.name.as_str(), config.value.as_deref().filter(|_| !REMOVALS.contains(&config.config_operation)))
         });
         let rejection = listener_configs::rejection(forwarder, changes.collect(), true).await;
         let (valid, mut results) =

@@ -34,7 +34,8 @@ const NO_TIMESTAMP: i64 = -1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OffsetQuery {
     Local(OffsetSpec),
-    /// The latest offset in tiered storage. There is none, because tiered storage is not supported.
+    /// The latest offset in tiered storage, or the earliest that awaits its upload (KIP-1023). There is neither, because
+    /// tiered storage is not supported.
     Tiered,
     /// A special timestamp that this version does not support.
     Unsupported,
@@ -116,6 +117,7 @@ fn parse_query(timestamp: i64, version: i16) -> OffsetQuery {
         // The earliest local offset. Without tiered storage it equals the log start offset (KIP-405).
         -4 if version >= 8 => OffsetQuery::Local(OffsetSpec::Earliest),
         -5 if version >= 9 => OffsetQuery::Tiered,
+        -6 if version >= 11 => OffsetQuery::Tiered,
         _ => OffsetQuery::Unsupported,
     }
 }
@@ -184,7 +186,7 @@ mod tests {
             (OffsetQuery::Unsupported, OffsetQuery::Local(OffsetSpec::Earliest))
         );
         assert_eq!((parse_query(-5, 8), parse_query(-5, 9)), (OffsetQuery::Unsupported, OffsetQuery::Tiered));
-        assert_eq!(parse_query(-6, 10), OffsetQuery::Unsupported);
+        assert_eq!((parse_query(-6, 10), parse_query(-6, 11)), (OffsetQuery::Unsupported, OffsetQuery::Tiered));
         assert_eq!(parse_query(0, 1), OffsetQuery::Local(OffsetSpec::AtTimestamp(WallMillis(0))));
     }
 

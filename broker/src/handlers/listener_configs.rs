@@ -1,10 +1,10 @@
-//! Checks a new key store, trust store or thread count before AlterConfigs or IncrementalAlterConfigs is forwarded.
+//! Checks a new key store, trust store, thread count or cordon before a change of configs is forwarded.
 //! Only the broker that the change is for has its files and its static configuration (`DynamicBrokerConfig.validate`).
 
 use super::forward::Forwarder;
 use collections::SortedMap;
 use metadata::{
-    config::{dynamic::is_listener_store, limits},
+    config::{cordon, dynamic::is_listener_store, limits},
     record::ConfigResource,
 };
 use requests::authorizer::{AclOperation, Resource};
@@ -28,6 +28,10 @@ pub(super) async fn rejection(
     }
     let (image, own) = (services.metadata.image(), ConfigResource::Broker(Some(services.config.node_id)));
     if let Err(error) = limits::check_thread_counts(&image, &services.config.properties, &changes) {
+        return Some(error.to_string());
+    }
+    let mut cordons = changes.iter().filter_map(|(name, value)| value.filter(|_| *name == cordon::KEY));
+    if let Err(error) = cordons.try_for_each(|value| cordon::validate(value, &services.config.properties)) {
         return Some(error.to_string());
     }
     let before = image.configs.for_resource(&own).filter(|(name, _)| is_listener_store(name)).collect();

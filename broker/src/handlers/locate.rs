@@ -20,7 +20,12 @@ pub(super) enum TopicRef<'a> {
     Id(TopicId),
 }
 
-impl TopicRef<'_> {
+impl<'a> TopicRef<'a> {
+    /// Returns the one of a request's two fields that its version has.
+    pub(super) fn new(has_ids: bool, name: &'a str, id: uuid::Uuid) -> Self {
+        if has_ids { Self::Id(TopicId(id)) } else { Self::Name(name) }
+    }
+
     /// Looks up the topic in the metadata.
     ///
     /// # Errors

@@ -24,6 +24,8 @@ use std::sync::Arc;
 
 /// The versions in which a client can set the retention time of its offsets.
 const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
+/// The first version that identifies topics by id (KIP-848).
+const TOPIC_IDS_SINCE: i16 = 10;
 /// The wire value that selects the broker's default retention time.
 const RETENTION_DEFAULT: i64 = -1;
 
@@ -77,7 +79,8 @@ impl RequestedCommits {
 }
 
 /// Writes the valid offsets in one batch, and responds once the ISR has replicated it. An unknown partition gets
-/// `UNKNOWN_TOPIC_OR_PARTITION`; if the member may not commit, all other partitions get the same error.
+/// `UNKNOWN_TOPIC_OR_PARTITION`, and the id of a deleted topic `UNKNOWN_TOPIC_ID`. If the member may not commit, all
+/// other partitions get the same error.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -90,7 +93,8 @@ pub(super) fn handle(
     for topic in &request.topics {
         let found = match &shard {
             Err(ErrorCode::GroupAuthorizationFailed) => Err(ErrorCode::GroupAuthorizationFailed),
-            _ => TopicRef::Name(topic.name.as_str()).find_authorized(context, operation, &image),
+            _ => TopicRef::new(context.api_version >= TOPIC_IDS_SINCE, &topic.name, topic.topic_id)
+                .find_authorized(context, operation, &image),
         };
         for partition in &topic.partitions {
             let position = (partition.committed_offset, partition.committed_leader_epoch);
@@ -145,7 +149,10 @@ fn respond(
                 .with_partition_index(partition.partition_index)
                 .with_error_code(code.code())
         });
-        OffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
+        OffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_topic_id(topic.topic_id)
+            .with_partitions(partitions.collect())
     });
     let response = OffsetCommitResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     context.respond(&response.with_topics(topics.collect()))

@@ -19,12 +19,14 @@ use groups::{
     offsets::{GroupOffsets, PendingOffsets},
     record::{CommittedOffset, Record},
 };
+use metadata::image::Image;
 use protocol::{
     coordinator::Effects,
     error_code::ErrorCode,
-    ids::{LeaderEpoch, Offset, PartitionIndex, TopicPartition},
+    ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition},
     messages::{
         GroupId, OffsetFetchRequest, OffsetFetchResponse, StrBytes, TopicName,
+        offset_fetch_request::OffsetFetchRequestGroup,
         offset_fetch_response::{
             OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
             OffsetFetchResponseTopic, OffsetFetchResponseTopics,
@@ -38,14 +40,18 @@ use std::sync::Arc;
 
 /// The first version with several groups per request.
 const GROUPS_SINCE: i16 = 8;
+/// The first version that identifies topics by id (KIP-848).
+const TOPIC_IDS_SINCE: i16 = 10;
 /// The first version with a group-level error code.
 const GROUP_ERROR_SINCE: i16 = 2;
 
 /// The requested partitions by topic; `None` selects all partitions with a committed offset.
 type PartitionFilter = Option<Vec<(TopicName, Vec<i32>)>>;
 
-/// The committed offset or the error of each partition, by topic.
-type FetchedOffsets = Vec<(TopicName, Vec<(i32, Result<Option<CommittedOffset>, ErrorCode>)>)>;
+/// The committed offset or the error of each partition of a topic.
+type FetchedPartitions = Vec<(i32, Result<Option<CommittedOffset>, ErrorCode>)>;
+
+type FetchedOffsets = Vec<(TopicName, FetchedPartitions)>;
 
 /// The shards to which one request has appended a no-op. Its later reads of them wait for that record too.
 type ProbedShards = SortedSet<(TopicPartition, LeaderEpoch)>;
@@ -61,15 +67,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         if context.api_version >= GROUPS_SINCE {
             let mut groups = Vec::with_capacity(request.groups.len());
             for group in super::distinct(request.groups, |group| group.group_id.clone()) {
-                let topics = group.topics.map(|topics| {
-                    topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
-                });
-                let member = group.member_id.as_ref().map(|member| MemberId::from(member.as_str()));
-                let member_and_epoch = (member, MemberEpoch(group.member_epoch));
-                let fetched =
-                    fetch(&services, &context, &group.group_id, &topics, member_and_epoch, require_stable, probed)
-                        .await;
-                groups.push(group_result(group.group_id, fetched));
+                groups.push(fetch_group(&services, &context, group, require_stable, probed).await);
             }
             return context.respond(&response().with_groups(groups));
         }
@@ -90,6 +88,44 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         });
         context.respond(&response().with_error_code(error.code()).with_topics(topics.collect()))
     }))
+}
+
+/// Serves one group of a request that has several. Offsets and permissions refer to topic names, so one image translates
+/// ids to names and back (`KafkaApis.fetchOffsetsForGroup`).
+async fn fetch_group(
+    services: &Services,
+    context: &RequestContext,
+    group: OffsetFetchRequestGroup,
+    require_stable: bool,
+    probed: &mut ProbedShards,
+) -> OffsetFetchResponseGroup {
+    let (image, has_ids) = (services.metadata.image(), context.api_version >= TOPIC_IDS_SINCE);
+    let mut unknown = Vec::new();
+    let requested = group.topics.map(|topics| {
+        let mut named = Vec::new();
+        for topic in topics {
+            if !has_ids {
+                named.push((topic.name, topic.partition_indexes));
+            } else if let Some(found) = image.topic(TopicId(topic.topic_id)) {
+                named.push((topic_name(&found.name), topic.partition_indexes));
+            } else {
+                let errors = topic.partition_indexes.iter().map(|index| (*index, Err(ErrorCode::UnknownTopicId)));
+                unknown.push(topic_result(errors.collect()).with_topic_id(topic.topic_id));
+            }
+        }
+        named
+    });
+    let member = (group.member_id.as_deref().map(MemberId::from), MemberEpoch(group.member_epoch));
+    let fetched = fetch(services, context, &group.group_id, &requested, member, require_stable, probed).await;
+    let topic = |(name, partitions): (TopicName, _)| match has_ids {
+        true => topic_result_by_id(&image, &name, partitions),
+        false => Some(topic_result(partitions).with_name(name)),
+    };
+    let result = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
+    match fetched {
+        Ok(fetched) => result.with_topics(fetched.into_iter().filter_map(topic).chain(unknown).collect()),
+        Err(error) => result.with_error_code(error.code()),
+    }
 }
 
 async fn fetch(
@@ -225,26 +261,31 @@ fn partition_result(index: i32, fetched: Result<Option<CommittedOffset>, ErrorCo
         .with_error_code(error)
 }
 
-fn group_result(group: GroupId, fetched: Result<FetchedOffsets, ErrorCode>) -> OffsetFetchResponseGroup {
-    let result = OffsetFetchResponseGroup::default().with_group_id(group);
-    let fetched = match fetched {
-        Ok(fetched) => fetched,
-        Err(error) => return result.with_error_code(error.code()),
+/// Returns `None` for a deleted topic, which has no id. An offset of another topic of the same name counts as none
+/// (`OffsetMetadataManager.isOffsetInvalid`).
+fn topic_result_by_id(
+    image: &Image,
+    name: &str,
+    mut partitions: FetchedPartitions,
+) -> Option<OffsetFetchResponseTopics> {
+    let id = image.topic_by_name(name)?.id;
+    for committed in partitions.iter_mut().filter_map(|(_, result)| result.as_mut().ok()) {
+        committed.take_if(|committed| committed.topic_id.is_some_and(|stored| stored != id));
+    }
+    Some(topic_result(partitions).with_topic_id(id.0))
+}
+
+fn topic_result(partitions: FetchedPartitions) -> OffsetFetchResponseTopics {
+    let partition = |(index, fetched)| {
+        let (offset, leader_epoch, metadata, error) = to_wire(fetched);
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(index)
+            .with_committed_offset(offset)
+            .with_committed_leader_epoch(leader_epoch)
+            .with_metadata(Some(metadata))
+            .with_error_code(error)
     };
-    let topics = fetched.into_iter().map(|(name, partitions)| {
-        let partition = |(index, fetched)| {
-            let (offset, leader_epoch, metadata, error) = to_wire(fetched);
-            OffsetFetchResponsePartitions::default()
-                .with_partition_index(index)
-                .with_committed_offset(offset)
-                .with_committed_leader_epoch(leader_epoch)
-                .with_metadata(Some(metadata))
-                .with_error_code(error)
-        };
-        let partitions = partitions.into_iter().map(partition).collect();
-        OffsetFetchResponseTopics::default().with_name(name).with_partitions(partitions)
-    });
-    result.with_topics(topics.collect())
+    OffsetFetchResponseTopics::default().with_partitions(partitions.into_iter().map(partition).collect())
 }
 
 #[cfg(test)]
@@ -253,16 +294,32 @@ mod tests {
     use groups::offsets::OffsetStore;
     use protocol::ids::{ProducerId, WallMillis};
 
-    #[test]
-    fn stable_fetch_rejects_only_partitions_with_pending_offset() {
-        let value = CommittedOffset {
+    fn offset_of(topic_id: Option<TopicId>) -> CommittedOffset {
+        CommittedOffset {
             offset: Offset(7),
             leader_epoch: None,
             metadata: String::new(),
             committed_at: WallMillis(0),
             expires_at: None,
-            topic_id: None,
-        };
+            topic_id,
+        }
+    }
+
+    #[test]
+    fn fetch_by_id_hides_offset_of_earlier_topic() {
+        let [old, new] = [1, 2].map(|id| TopicId(uuid::Uuid::from_u128(id)));
+        let (mut image, created) =
+            (Image::default(), metadata::record::Record::Topic { name: "t".into(), topic_id: new });
+        metadata::delta::apply(&mut image, protocol::ids::MetadataOffset(0), &created);
+        let stored = [Some(old), Some(new), None].map(|id| (0, Ok(Some(offset_of(id)))));
+        let result = topic_result_by_id(&image, "t", stored.to_vec()).unwrap();
+        assert!(result.partitions.iter().map(|partition| partition.committed_offset).eq([-1, 7, 7]));
+        assert_eq!(topic_result_by_id(&image, "deleted", stored.to_vec()), None);
+    }
+
+    #[test]
+    fn stable_fetch_rejects_only_partitions_with_pending_offset() {
+        let value = offset_of(None);
         let mut store = OffsetStore::default();
         for partition in [0, 1] {
             store.apply(&"g".into(), &"t".into(), PartitionIndex(partition), Some(&value));

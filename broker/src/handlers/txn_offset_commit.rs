@@ -21,6 +21,8 @@ use protocol::{
 use requests::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
+/// The first version that identifies topics by id (KIP-1319).
+const TOPIC_IDS_SINCE: i16 = 6;
 /// The first version whose clients retry after `COORDINATOR_LOAD_IN_PROGRESS` (KAFKA-7296).
 const LOAD_IN_PROGRESS_SINCE: i16 = 2;
 
@@ -38,12 +40,14 @@ pub(super) fn handle(
         .and_then(|()| shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str()));
     let mut commits = RequestedCommits::default();
     for topic in &request.topics {
-        let found = match &shard {
-            Err(error @ (ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::GroupAuthorizationFailed)) => {
-                Err(*error)
-            }
-            _ => TopicRef::Name(topic.name.as_str()).find_authorized(context, AclOperation::Read, &image),
-        };
+        let found =
+            match &shard {
+                Err(error @ (ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::GroupAuthorizationFailed)) => {
+                    Err(*error)
+                }
+                _ => TopicRef::new(context.api_version >= TOPIC_IDS_SINCE, &topic.name, topic.topic_id)
+                    .find_authorized(context, AclOperation::Read, &image),
+            };
         for partition in &topic.partitions {
             let position = (partition.committed_offset, partition.committed_leader_epoch);
             commits.push(found, partition.partition_index, position, partition.committed_metadata.as_ref());
@@ -107,7 +111,10 @@ fn respond(
                 .with_partition_index(partition.partition_index)
                 .with_error_code(code.code())
         });
-        TxnOffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
+        TxnOffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_topic_id(topic.topic_id)
+            .with_partitions(partitions.collect())
     });
     let response = TxnOffsetCommitResponse::default().with_throttle_time_ms(context.throttle_time_ms());
     context.respond(&response.with_topics(topics.collect()))

@@ -19,7 +19,7 @@ use protocol::{
             WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
         },
     },
-    transaction::{ProducerIdAndEpoch, TransactionResult},
+    transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion},
 };
 use requests::authorizer::{AclOperation, Resource};
 use runtime::time;
@@ -79,11 +79,13 @@ fn from_wire(wire: &WritableTxnMarker, is_from_broker: bool) -> Result<Transacti
         return Err(ErrorCode::InvalidRequest);
     }
     let (version, decided_at) = marker_decision(wire).filter(|_| is_from_broker).unzip();
+    // A marker of TV2 or later must bump the producer epoch (KIP-1228).
+    let stated = TransactionVersion::from_level(wire.transaction_version.max(0).into());
     Ok(TransactionMarker {
         producer: ProducerIdAndEpoch { id: wire.producer_id.into(), epoch: ProducerEpoch(wire.producer_epoch) },
         result: TransactionResult::from_committed(wire.transaction_result),
         coordinator_epoch: CoordinatorEpoch(wire.coordinator_epoch),
-        version: version.unwrap_or_default(),
+        version: version.or(stated).unwrap_or(TransactionVersion::LATEST),
         decided_at,
     })
 }

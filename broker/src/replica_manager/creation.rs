@@ -291,20 +291,28 @@ impl ReplicaManager {
 
     /// Returns the log directory that the operator requested or the metadata assigns, if it is local and online.
     /// Otherwise returns the one with the fewest replicas (KIP-858), and a stalled one only if all are.
+    /// A cordoned directory is used only if all are: the replica is already assigned to this broker
+    /// (`LogManager.nextLogDirs`).
     fn choose_directory(&self, tp: TopicPartition, state: Option<&PartitionImage>) -> usize {
         let is_online = |dir_index: &usize| !self.directories[*dir_index].has_failed();
-        if let Some(preferred) = self.moves.lock().preferred.remove(&tp).filter(is_online) {
+        let mut open: Vec<usize> = (0..self.directories.len()).filter(is_online).collect();
+        narrow(&mut open, &|dir_index| !self.is_cordoned(&self.directories[dir_index].disk));
+        if let Some(preferred) = self.moves.lock().preferred.remove(&tp).filter(|preferred| open.contains(preferred)) {
             return preferred;
         }
         let assigned = state.map(|state| state.directory_of(self.context.local));
-        let named = self.directories.iter().position(|directory| Some(directory.id) == assigned).filter(is_online);
-        let is_responsive = |dir_index: &usize| is_online(dir_index) && !self.directories[*dir_index].disk.is_stalled();
-        let mut usable: Vec<usize> = (0..self.directories.len()).filter(is_responsive).collect();
-        if usable.is_empty() {
-            usable.extend((0..self.directories.len()).filter(is_online));
-        }
-        let is_usable = |dir_index: &usize| usable.contains(dir_index);
+        let named = open.iter().copied().find(|dir_index| Some(self.directories[*dir_index].id) == assigned);
+        narrow(&mut open, &|dir_index| !self.directories[dir_index].disk.is_stalled());
+        let is_usable = |dir_index: &usize| open.contains(dir_index);
         named.unwrap_or_else(|| self.replicas.lock().assign_least_loaded(tp, self.directories.len(), is_usable))
+    }
+}
+
+/// Retains the preferred log directories, if there are any.
+fn narrow(dir_indexes: &mut Vec<usize>, is_preferred: &dyn Fn(usize) -> bool) {
+    let preferred: Vec<usize> = dir_indexes.iter().copied().filter(|dir_index| is_preferred(*dir_index)).collect();
+    if !preferred.is_empty() {
+        *dir_indexes = preferred;
     }
 }
 

@@ -119,12 +119,16 @@ impl ReplicaManager {
     ///
     /// # Errors
     /// `LOG_DIR_NOT_FOUND` for an unknown path, `KAFKA_STORAGE_ERROR` if either directory has failed,
-    /// `REPLICA_NOT_AVAILABLE` if the replica does not exist on this broker yet.
+    /// `INVALID_REPLICA_ASSIGNMENT` if the target is cordoned, `REPLICA_NOT_AVAILABLE` if the replica does not exist on
+    /// this broker yet.
     pub fn move_replica(self: &Arc<Self>, tp: TopicPartition, path: &str) -> Result<(), ErrorCode> {
         let to = self.directories.iter().position(|directory| directory.disk.root() == path);
         let to = to.ok_or(ErrorCode::LogDirNotFound)?;
         if self.directories[to].has_failed() {
             return Err(ErrorCode::KafkaStorageError);
+        }
+        if self.is_cordoned(&self.directories[to].disk) {
+            return Err(ErrorCode::InvalidReplicaAssignment);
         }
         let Some(partition) = self.get(tp) else {
             self.moves.lock().preferred.insert(tp, to);

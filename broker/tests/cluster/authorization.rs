@@ -279,6 +279,7 @@ async fn send_admin_requests(client: &mut Requester) {
     client.send(0, ListPartitionReassignmentsRequest::default(), denied).await;
     client.send(2, DescribeQuorumRequest::default(), denied).await;
     client.send(0, AddRaftVoterRequest::default(), denied).await;
+    client.send(0, UnregisterControllerRequest::default(), denied).await;
     client.send(0, RemoveRaftVoterRequest::default(), denied).await;
     client.send(1, UpdateFeaturesRequest::default(), denied).await;
     client.send(0, UnregisterBrokerRequest::default().with_broker_id(1.into()), denied).await;
@@ -321,6 +322,7 @@ async fn forward_requests(broker: &mut Requester, id: TopicId) {
     broker.forward(0, ListPartitionReassignmentsRequest::default(), denied).await;
     broker.forward(2, DescribeQuorumRequest::default(), denied).await;
     broker.forward(0, AddRaftVoterRequest::default(), denied).await;
+    broker.forward(0, UnregisterControllerRequest::default(), denied).await;
     broker.forward(0, RemoveRaftVoterRequest::default(), denied).await;
     broker.forward(1, UpdateFeaturesRequest::default(), denied).await;
     broker.forward(0, UnregisterBrokerRequest::default().with_broker_id(1.into()), denied).await;

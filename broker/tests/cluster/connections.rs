@@ -43,7 +43,7 @@ fn api_versions_responds_in_v0_when_request_version_is_unsupported() {
         raw.send(&frame(18, 99, &[1, 2, 3])).await;
         let mut response = raw.next().await.unwrap();
         assert_eq!((response.get_i32(), response.get_i16()), (7, ErrorCode::UnsupportedVersion.code()));
-        assert_eq!((response.get_i32(), response.get_i16(), response.get_i16(), response.get_i16()), (1, 18, 0, 4));
+        assert_eq!((response.get_i32(), response.get_i16(), response.get_i16(), response.get_i16()), (1, 18, 0, 5));
         assert!(response.is_empty());
         raw.send_request(8, 4, &api_versions()).await;
         let response = decode_response::<ApiVersionsRequest>(4, raw.next().await.unwrap()).unwrap();
@@ -67,6 +67,26 @@ fn broker_closes_connection_on_unsupported_or_malformed_request() {
             let mut raw = RawConnection::connect(&Cluster::address(1)).await;
             raw.send(&bytes).await;
             assert_eq!(raw.next().await, None, "{what}");
+        }
+    });
+}
+
+#[test]
+fn api_versions_requires_rebootstrap_when_client_expects_another_node() {
+    use crate::support::{CLUSTER, text};
+    run(1, || async {
+        let cluster = Cluster::start(1);
+        let connection = cluster.connect_when_ready().await;
+        for (cluster_id, node_id, expected) in [
+            (None, -1, ErrorCode::None),
+            (Some(CLUSTER), 1, ErrorCode::None),
+            (Some(CLUSTER), 2, ErrorCode::RebootstrapRequired),
+            (Some("other"), 1, ErrorCode::RebootstrapRequired),
+            (Some(CLUSTER), -1, ErrorCode::InvalidRequest),
+            (None, 1, ErrorCode::InvalidRequest),
+        ] {
+            let request = api_versions().with_cluster_id(cluster_id.map(text)).with_node_id(node_id);
+            assert_eq!(connection.call_at(5, &request).await.unwrap().error_code, expected.code());
         }
     });
 }

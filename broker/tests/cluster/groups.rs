@@ -6,9 +6,10 @@ use client::Connection;
 use protocol::{
     error_code::ErrorCode,
     messages::{
-        ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, GroupId,
-        HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, ListGroupsRequest,
-        OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest, SyncGroupResponse,
+        ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DeleteTopicsRequest, DescribeGroupsRequest,
+        FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+        ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, SyncGroupRequest,
+        SyncGroupResponse,
         consumer_group_heartbeat_request::TopicPartitions,
         join_group_request::JoinGroupRequestProtocol,
         leave_group_request::MemberIdentity,
@@ -139,6 +140,38 @@ pub(crate) async fn fetch(connection: &Connection, name: &str, partition: i32) -
         }
         error => Err(error),
     }
+}
+
+#[test]
+fn offsets_by_topic_id_do_not_cross_recreation_of_topic() {
+    run(1, || async {
+        let _cluster = cluster(1).await;
+        let (_, connection) = coordinator(1, "g", None).await;
+        let commit = async |id| {
+            let partitions = vec![OffsetCommitRequestPartition::default().with_committed_offset(7)];
+            let topic = OffsetCommitRequestTopic::default().with_topic_id(id).with_partitions(partitions);
+            let request = OffsetCommitRequest::default().with_group_id(group("g")).with_topics(vec![topic]);
+            let topic = connection.call_at(10, &request).await.unwrap().topics.remove(0);
+            (topic.topic_id, topic.partitions[0].error_code)
+        };
+        let fetch = async |id: Option<_>| {
+            let topic =
+                |id| vec![OffsetFetchRequestTopics::default().with_topic_id(id).with_partition_indexes(vec![0])];
+            let wanted = OffsetFetchRequestGroup::default().with_group_id(group("g")).with_topics(id.map(topic));
+            let request = OffsetFetchRequest::default().with_groups(vec![wanted]);
+            let topic = connection.call_at(10, &request).await.unwrap().groups.remove(0).topics.remove(0);
+            (topic.topic_id, topic.partitions[0].error_code, topic.partitions[0].committed_offset)
+        };
+        let old = create_topic(&connection, "bills", 1, 1, &[]).await.0;
+        assert_eq!(commit(old).await, (old, 0));
+        assert_eq!([fetch(Some(old)).await, fetch(None).await], [(old, 0, 7); 2]);
+
+        let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name("bills")]).with_timeout_ms(5_000);
+        connection.call_at(5, &delete).await.unwrap();
+        let (new, unknown) = (create_topic(&connection, "bills", 1, 1, &[]).await.0, ErrorCode::UnknownTopicId.code());
+        assert_eq!(commit(old).await, (old, unknown));
+        assert_eq!([fetch(Some(old)).await, fetch(Some(new)).await], [(old, unknown, -1), (new, 0, -1)]);
+    });
 }
 
 pub(crate) async fn cluster(nodes: i32) -> Cluster {

@@ -2,6 +2,7 @@
 
 use crate::support::{
     Cluster, batch, batch_of, connect_to_leader, create_topic, eventually, leader, list_offset, metadata, produce, run,
+    text,
 };
 use client::{Admin, ClusterOptions, Connection, PartitionName};
 use collections::SortedMap;
@@ -9,7 +10,10 @@ use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence},
     messages::{
-        DeleteRecordsRequest, DescribeLogDirsRequest, DescribeProducersRequest, InitProducerIdRequest,
+        AlterConfigsRequest, CreateTopicsRequest, DeleteRecordsRequest, DescribeLogDirsRequest,
+        DescribeProducersRequest, InitProducerIdRequest,
+        alter_configs_request::{AlterConfigsResource, AlterableConfig},
+        create_topics_request::CreatableTopic,
         delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
         describe_log_dirs_request::DescribableLogDirTopic,
         describe_producers_request::TopicRequest,
@@ -316,5 +320,40 @@ fn log_directory_failure_takes_its_replicas_offline_but_not_broker() {
             connections[node as usize - 1].call(&DescribeLogDirsRequest::default().with_topics(None)).await.unwrap();
         let codes: Vec<_> = described.results.iter().map(|one| ErrorCode::from_wire(one.error_code)).collect();
         assert_eq!(codes, [ErrorCode::None, ErrorCode::KafkaStorageError]);
+    });
+}
+
+#[test]
+fn cordoned_directory_receives_no_new_replica() {
+    run(1, || async {
+        let cluster = Cluster::start_on(1, 2, &[]);
+        let connection = cluster.connect_when_ready().await;
+        let describe =
+            async || connection.call(&DescribeLogDirsRequest::default().with_topics(None)).await.unwrap().results;
+        let cordon = async |value: &str| {
+            let config = AlterableConfig::default().with_name(text("cordoned.log.dirs")).with_value(Some(text(value)));
+            let broker = AlterConfigsResource::default().with_resource_type(4).with_resource_name(text("1"));
+            let request = AlterConfigsRequest::default().with_resources(vec![broker.with_configs(vec![config])]);
+            ErrorCode::from_wire(connection.call(&request).await.unwrap().responses[0].error_code)
+        };
+        assert_eq!(cordon("/absent").await, ErrorCode::InvalidRequest);
+        assert_eq!(cordon(describe().await[0].log_dir.as_str()).await, ErrorCode::None);
+        create_topic(&connection, "orders", 4, 1, &[]).await;
+        eventually("all logs are in the other directory", async || {
+            describe().await[1].topics.first().is_some_and(|topic| topic.partitions.len() == 4)
+        })
+        .await;
+        assert!(describe().await.iter().map(|directory| directory.is_cordoned).eq([true, false]));
+
+        let topic =
+            CreatableTopic::default().with_name(topic_name("bills")).with_num_partitions(1).with_replication_factor(1);
+        let create = CreateTopicsRequest::default().with_topics(vec![topic]).with_validate_only(true);
+        for (value, expected) in [("*", ErrorCode::InvalidReplicationFactor), ("", ErrorCode::None)] {
+            assert_eq!(cordon(value).await, ErrorCode::None);
+            eventually("the controller follows the cordon", async || {
+                connection.call(&create).await.unwrap().topics[0].error_code == expected.code()
+            })
+            .await;
+        }
     });
 }

@@ -421,7 +421,7 @@ fn older_nodes_exit_with_error_when_metadata_version_is_too_new() {
         cluster.configs.push(("gregor.metadata.version.max", "30"));
         cluster.restart(&[1, 103]);
         for id in [1, 103] {
-            cluster.fails_with(id, "needs metadata.version 31, and this node supports 30-30").await;
+            cluster.fails_with(id, "needs metadata.version 33, and this node supports 30-30").await;
         }
     });
 }

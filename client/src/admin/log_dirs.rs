@@ -35,6 +35,19 @@ impl Admin {
         error.map_or_else(|| Ok(response.results.iter().map(parse_directory).collect()), Err)
     }
 
+    /// Returns whether a broker receives no new replicas, because all of its online log directories are cordoned
+    /// (KIP-1066).
+    ///
+    /// # Errors
+    /// When the broker does not respond, or rejects the request.
+    pub async fn is_cordoned(&self, broker: BrokerId) -> Result<bool, ClientError> {
+        let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+        let response = self.call_broker(broker, &request, time::now() + self.timeout).await?;
+        ClientError::check(response.error_code, None)?;
+        let mut online = response.results.iter().filter(|directory| directory.error_code == 0).peekable();
+        Ok(online.peek().is_some() && online.all(|directory| directory.is_cordoned))
+    }
+
     /// Returns the size in bytes of a broker's logs: of all, or only of those of some partitions.
     ///
     /// # Errors

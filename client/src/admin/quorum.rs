@@ -7,6 +7,7 @@ use protocol::{
     ids::{BrokerId, DirectoryId, WallMillis},
     messages::{
         AddRaftVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest, Request,
+        UnregisterControllerRequest,
         add_raft_voter_request::Listener,
         describe_quorum_request::{PartitionData, TopicData},
         describe_quorum_response::ReplicaState,
@@ -118,6 +119,17 @@ impl Admin {
         let request = RemoveRaftVoterRequest::default().with_cluster_id(None);
         let request = request.with_voter_id(id.0).with_voter_directory_id(directory_id.0);
         self.call_leader(&request, |response| {
+            ClientError::check(response.error_code, response.error_message.as_deref())
+        })
+        .await
+    }
+
+    /// Makes the cluster forget a controller that is no longer a voter (UnregisterController).
+    ///
+    /// # Errors
+    /// `CONTROLLER_ID_NOT_REGISTERED` if it is unknown, also after a lost response. `INVALID_REQUEST` if it is a voter.
+    pub async fn unregister_controller(&self, id: BrokerId) -> Result<(), ClientError> {
+        self.call_leader(&UnregisterControllerRequest::default().with_controller_id(id.0), |response| {
             ClientError::check(response.error_code, response.error_message.as_deref())
         })
         .await

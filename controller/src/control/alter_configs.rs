@@ -12,7 +12,7 @@ use collections::{SortedMap, SortedSet};
 use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::keys::{self, ConfigScope, ConfigType};
 use metadata::config::values::parse_list;
-use metadata::config::{client_metrics, dynamic, group, limits, topic};
+use metadata::config::{client_metrics, cordon, dynamic, group, limits, topic};
 use metadata::image::Image;
 use metadata::record::{ConfigResource, Record};
 use protocol::error_code::ErrorCode;
@@ -200,7 +200,8 @@ fn alter_one(
             return Err((ErrorCode::InvalidRequest, why.to_owned()));
         }
         // Kafka also returns INVALID_REQUEST for an invalid broker config (KAFKA-13609).
-        ConfigResource::Broker(_) => {
+        ConfigResource::Broker(broker) => {
+            check_cordon(draft.image(), *broker, &after)?;
             dynamic::validate(&after)
                 .and_then(|()| limits::check_broker_change(draft.properties(), &before, &after))
                 .map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?;
@@ -221,6 +222,24 @@ fn alter_one(
     };
     *remaining_bytes = rest;
     record(draft, &resource, &before, &after);
+    Ok(())
+}
+
+/// Checks that `cordoned.log.dirs` can take effect (`ConfigurationControlManager.isCordonedLogDirsDisabled`).
+#[instrumentation::mutate]
+fn check_cordon(image: &Image, broker: Option<BrokerId>, after: &SortedMap<String, String>) -> Result<(), ApiError> {
+    let (key, level) = (cordon::KEY, cordon::METADATA_VERSION_MIN);
+    if !after.contains_key(key) {
+        return Ok(());
+    }
+    if broker.is_none() {
+        let why = format!("Cannot update these configs at default cluster level, broker id must be specified: [{key}]");
+        return Err((ErrorCode::InvalidRequest, why));
+    }
+    if image.features.metadata_version() < level {
+        let why = format!("{key} requires metadata.version {level}: run `gregor cluster upgrade` first");
+        return Err((ErrorCode::InvalidConfig, why));
+    }
     Ok(())
 }
 

@@ -285,6 +285,9 @@ pub(super) fn heartbeat(
     if remaining.len() < broker.directories.len() && !has_fatal_dir_failure(draft.image(), broker_id, broker, request) {
         handle_offline_dirs(draft, broker_id, remaining);
     }
+    if let Some(reported) = &request.cordoned_log_dirs {
+        directories::set_cordoned(draft, broker_id, reported);
+    }
     runtime::sometimes!(
         (current, next) == (BrokerControlState::Unfenced, BrokerControlState::ControlledShutdown),
         "controller: a broker with leaderships begins controlled shutdown"

@@ -12,6 +12,7 @@
 use super::draft::MetadataDraft;
 use super::partitions;
 use collections::SortedMap;
+use metadata::config::cordon;
 use metadata::image::{BrokerImage, Image, PartitionImage};
 use metadata::record::Record;
 use protocol::error_code::ErrorCode;
@@ -37,7 +38,7 @@ impl DirectoryLoads {
         Self(loads)
     }
 
-    /// Assigns each replica in a new partition's record to the least loaded directory of its broker.
+    /// Assigns each replica in a new partition's record to the least loaded uncordoned directory of its broker.
     pub fn place(&mut self, image: &Image, mut record: Record) -> Record {
         if let Record::Partition { replicas, directories, .. } = &mut record {
             *directories = replicas.iter().map(|replica| choose(&mut self.0, image, *replica)).collect();
@@ -48,11 +49,24 @@ impl DirectoryLoads {
 
 #[instrumentation::mutate]
 fn choose(loads: &mut SortedMap<DirectoryId, usize>, image: &Image, broker_id: BrokerId) -> DirectoryId {
-    let directories = image.broker(broker_id).map_or(&[][..], |broker| &broker.directories);
+    let Some(broker) = image.broker(broker_id) else { return DirectoryId::ZERO };
+    let usable = broker.directories.iter().filter(|directory| !broker.cordoned.contains(directory));
     let load = |directory: &&DirectoryId| loads.get(*directory).copied().unwrap_or(0);
-    let Some(least_loaded) = directories.iter().min_by_key(load).copied() else { return DirectoryId::ZERO };
+    let Some(least_loaded) = usable.min_by_key(load).copied() else { return DirectoryId::ZERO };
     *loads.entry(least_loaded).or_default() += 1;
     least_loaded
+}
+
+/// Stores the cordoned directories of a heartbeat (`ReplicationControlManager.handleDirectoriesCordoned`).
+#[instrumentation::mutate]
+pub(super) fn set_cordoned(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, reported: &[Uuid]) {
+    let image = draft.image();
+    let broker = image.broker(broker_id).expect("the heartbeat's broker epoch was validated");
+    let directories: Vec<_> = broker.directories.iter().copied().filter(|id| reported.contains(&id.0)).collect();
+    if directories != broker.cordoned && image.features.metadata_version() >= cordon::METADATA_VERSION_MIN {
+        let broker_epoch = broker.epoch;
+        draft.push(Record::BrokerCordonedDirectories { broker_id, broker_epoch, directories });
+    }
 }
 
 /// If one of a broker's previous directories is missing, assigns the broker's unassigned replicas to that directory,

@@ -247,10 +247,10 @@ mod tests {
             })
             .collect();
         insta::assert_snapshot!(all.join("\n"), @"
-        Invalid update version 32 for feature metadata.version. The controller only supports versions 30-31
-        Invalid update version 30 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
+        Invalid update version 34 for feature metadata.version. The controller only supports versions 30-33
+        Invalid update version 32 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
         Invalid update version -1 for feature metadata.version. A feature version cannot be less than 0.
-        Invalid update version 31 for feature metadata.version. The controller does not support the given upgrade type.
+        Invalid update version 33 for feature metadata.version. The controller does not support the given upgrade type.
         Invalid update version 1 for feature share.version. The controller does not support this feature.
         Invalid update version 0 for feature group.version. The controller only supports versions 1-1
         ");

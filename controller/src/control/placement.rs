@@ -26,11 +26,12 @@ pub(super) enum PlacementError {
     #[error("Invalid replication factor {0}: the replication factor must be positive.")]
     NotPositive(i16),
     /// No unfenced broker is available as the leader.
-    #[error("All brokers are currently fenced.")]
+    #[error("All brokers are currently fenced, or have all their log directories cordoned.")]
     AllFenced,
     /// The replication factor exceeds the number of brokers.
     #[error(
-        "The target replication factor of {wanted} cannot be reached because only {registered} broker(s) are registered."
+        "The target replication factor of {wanted} cannot be reached because only {registered} broker(s) are registered \
+         or some brokers have all their log directories cordoned."
     )]
     TooFewBrokers {
         /// The requested replication factor.
@@ -40,15 +41,16 @@ pub(super) enum PlacementError {
     },
 }
 
-/// Returns the registered brokers that are not in controlled shutdown (`BrokerHeartbeatManager.usableBrokers`).
-/// That ends when the broker is fenced (`BrokerHeartbeatManager.touch`), although its registration keeps the flag. A
-/// topic can therefore have a replica on a stopped broker, as on a crashed one.
+/// Returns the brokers that are neither cordoned nor in controlled shutdown (`BrokerHeartbeatManager.usableBrokers`).
+/// The latter ends when the broker is fenced (`BrokerHeartbeatManager.touch`), although its registration keeps the flag.
+/// A topic can therefore have a replica on a stopped broker, as on a crashed one.
 #[instrumentation::mutate]
 pub(super) fn usable_brokers(image: &Image) -> Vec<UsableBroker> {
     let staying = image.brokers().filter(|(_, broker)| {
         !broker.controlled_shutdown || runtime::mutated!("stopped-broker-gets-no-replica", broker.fenced, false)
     });
-    staying.map(|(id, broker)| UsableBroker { id, rack: broker.rack.clone(), fenced: broker.fenced }).collect()
+    let usable = staying.filter(|(_, broker)| !broker.is_cordoned());
+    usable.map(|(id, broker)| UsableBroker { id, rack: broker.rack.clone(), fenced: broker.fenced }).collect()
 }
 
 /// Returns the replica assignments of `partitions` new partitions. `seed` determines the starting rack and brokers.

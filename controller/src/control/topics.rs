@@ -241,7 +241,7 @@ fn read_assignments(image: &Image, topic: &CreatableTopic) -> Result<Vec<Vec<Bro
     Ok(by_partition.into_values().collect())
 }
 
-/// Validates one partition's replica list: it must name `expected` distinct, registered brokers.
+/// Validates one partition's replica list: it must name `expected` distinct, registered, uncordoned brokers.
 #[instrumentation::mutate]
 pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], expected: usize) -> Result<(), ApiError> {
     let reject = |reason: String| {
@@ -254,6 +254,9 @@ pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], expected: usi
     for replica in replicas {
         if image.broker(*replica).is_none() {
             return reject(format!("includes broker {replica}, but no such broker is registered."));
+        }
+        if image.broker(*replica).is_some_and(|broker| broker.is_cordoned()) {
+            return reject(format!("includes broker {replica}, but all its log directories are cordoned."));
         }
         if !seen.insert(replica) {
             return reject(format!("includes the broker {replica} more than once."));

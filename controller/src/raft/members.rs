@@ -87,6 +87,12 @@ pub enum VoterChangeError {
     NotFound { voter: ReplicaKey, voters: String },
     #[error("Cannot remove voter {0}, which is the only one")]
     LastVoter(BrokerId),
+    #[error("Controller cannot unregister itself while it is active.")]
+    Active,
+    #[error("Controller ID {0} is not currently registered.")]
+    NotRegistered(BrokerId),
+    #[error("Controller {0} is a voter: remove it first, with `gregor quorum remove {0}`")]
+    StillVoter(BrokerId),
     #[error(
         "The voters {voters} would have no majority, because {silent} did not respond or is still catching up: start \
          or remove that controller first"
@@ -117,7 +123,10 @@ impl VoterChangeError {
             Self::Static => ErrorCode::UnsupportedVersion,
             Self::Duplicate(_) | Self::IdInUse { .. } => ErrorCode::DuplicateVoter,
             Self::NotFound { .. } | Self::LastVoter(_) => ErrorCode::VoterNotFound,
+            Self::NotRegistered(_) => ErrorCode::ControllerIdNotRegistered,
             Self::NoMajority { .. }
+            | Self::Active
+            | Self::StillVoter(_)
             | Self::StillRunning(_)
             | Self::TooMany
             | Self::Loopback { .. }

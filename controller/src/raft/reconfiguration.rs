@@ -214,6 +214,21 @@ impl Raft {
         }
     }
 
+    /// Drops an observer at an operator's request.
+    ///
+    /// # Errors
+    /// [`VoterChangeError`].
+    pub async fn unregister(&self, id: BrokerId) -> ChangeResult {
+        match self.members().nodes.get(&id).map(|member| member.is_voter) {
+            _ if !self.leadership().current().is_leader => return Err(VoterChangeError::NotLeader),
+            _ if id == self.quorum.node_id => return Err(VoterChangeError::Active),
+            None => return Err(VoterChangeError::NotRegistered(id)),
+            Some(true) => return Err(VoterChangeError::StillVoter(id)),
+            Some(false) => {}
+        }
+        self.expire_observer(id).await
+    }
+
     /// Stops replicating to an observer.
     pub(super) async fn expire_observer(&self, id: BrokerId) -> ChangeResult {
         let expire = async {

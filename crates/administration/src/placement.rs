@@ -72,6 +72,11 @@ pub enum PlacementError {
         /// The brokers of the goal, and this one.
         drain: Vec<BrokerId>,
     },
+    /// A broker that is to keep its replicas is cordoned.
+    #[error(
+        "broker {0} is cordoned and has replicas: name it in `gregor broker drain`, or clear its cordoned.log.dirs"
+    )]
+    Cordoned(BrokerId),
     /// A partition is to move to a broker that is down.
     #[error("broker {0} is down, so the reassignment would not complete: start it, or choose another broker")]
     TargetDown(BrokerId),

@@ -14,7 +14,8 @@ use protocol::messages::{ApiVersionsRequest, Request, StrBytes, VersionRange};
 use runtime::{hold::HoldPoint, net::Stream, time};
 use std::{io, time::Duration};
 
-/// The latest version of ApiVersions that this client and `kafka-protocol` support.
+/// The latest version of ApiVersions that this client sends. Version 5 would cost a second round trip with every
+/// Kafka before 4.4.
 const LATEST_VERSION: i16 = 4;
 
 /// The version range that the peer supports, by API key.

@@ -5,6 +5,7 @@
 //! config, the dynamic cluster-wide default, the static broker config, or the built-in default ([`effective`]).
 
 pub mod client_metrics;
+pub mod cordon;
 pub mod describe;
 pub mod duration;
 pub mod dynamic;

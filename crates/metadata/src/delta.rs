@@ -120,6 +120,9 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
             broker.controlled_shutdown = true;
             broker.controlled_shutdown_offset = Some(offset);
         }
+        Record::BrokerCordonedDirectories { broker_id, broker_epoch, directories } => {
+            registration(image, *broker_id, *broker_epoch, record).cordoned.clone_from(directories);
+        }
         Record::UnregisterBroker { broker_id, broker_epoch } => {
             registration(image, *broker_id, *broker_epoch, record);
             image.brokers.remove(broker_id);
@@ -143,10 +146,8 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
             state.directories.resize(state.replicas.len(), DirectoryId::ZERO);
             state.directories[at] = *directory;
         }
-        Record::Config { resource, name, value } => match value {
-            Some(value) => image.configs.set(resource, name, value),
-            None => image.configs.unset(resource, name),
-        },
+        Record::Config { resource, name, value: Some(value) } => image.configs.set(resource, name, value),
+        Record::Config { resource, name, value: None } => image.configs.unset(resource, name),
         Record::ProducerIds { next_producer_id, .. } => {
             let allocated = image.producer_ids.next_producer_id;
             assert!(
@@ -217,6 +218,8 @@ fn register_broker(image: &mut Image, offset: MetadataOffset, record: &Record) {
         listeners: listeners.clone(),
         rack: rack.clone(),
         directories: directories.clone(),
+        // A restarting broker can receive replicas before it knows its configuration.
+        cordoned: image.broker(*broker_id).map(|earlier| earlier.cordoned.clone()).unwrap_or_default(),
         fenced: *fenced,
         controlled_shutdown: *controlled_shutdown,
         controlled_shutdown_offset: controlled_shutdown.then_some(shutdown_offset),

@@ -428,6 +428,15 @@ records! {
         /// The new limit; `None` deletes the quota.
         value: Option<QuotaValue>,
     }
+    /// A broker reported which of its log directories receive no new replicas (KIP-1066).
+    28 / 0 since 32 BrokerCordonedDirectories {
+        /// The broker that has the directories.
+        broker_id: BrokerId,
+        /// The epoch of the broker's current registration.
+        broker_epoch: BrokerEpoch,
+        /// All of its cordoned directories.
+        directories: Vec<DirectoryId>,
+    }
 }
 
 /// Encodes a record's header and fields.

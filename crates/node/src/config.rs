@@ -8,7 +8,7 @@ use crate::NodeError;
 use broker::{BrokerConfig, ListenerConfig};
 use collections::SortedSet;
 use controller::{ControllerConfig, DynamicQuorumConfig, address::host_and_port};
-use metadata::config::{Properties, file::split_list, limits};
+use metadata::config::{Properties, cordon, file::split_list, limits};
 use protocol::ids::BrokerId;
 use quorum::QuorumAddresses;
 use std::{path::PathBuf, sync::Arc};
@@ -94,6 +94,8 @@ impl NodeConfig {
         .validate()?;
         security::check(&properties)?;
         let log_directories = log_directories(get("log.dirs").or_else(|| get("log.dir")).as_deref())?;
+        cordon::validate(&get(cordon::KEY).unwrap_or_default(), &properties)
+            .map_err(|error| invalid(cordon::KEY, &format!("is invalid: {error}")))?;
         let metadata_directory = get("metadata.log.dir").map_or_else(|| log_directories[0].clone(), PathBuf::from);
         let rack = get("broker.rack");
         Ok(Self {

@@ -275,7 +275,7 @@ mod tests {
             ("2.8", "group.version=1", "write one from 3.3 to 4.4"),
             ("4.1", "group.version=0", "only level 1"),
             ("4.1", "share.version=1", "only level 0"),
-            ("4.1", "metadata.version=25", "only the levels 30 to 31"),
+            ("4.1", "metadata.version=25", "only the levels 30 to 33"),
             ("4.1", "kraft.version=1", "the other options give kraft.version=0"),
             ("4.1", "groups=1", "unknown feature groups"),
             ("4.1", "group.version", "write NAME=LEVEL"),

@@ -169,10 +169,10 @@ const EVERYWHERE: &[Plane] = &[Plane::Client, Plane::InterBroker, Plane::Control
 api_table! {
     PRODUCE = 0 ProduceRequest 3..=13 (advertised 0) CLIENT, broker produce;
     FETCH = 1 FetchRequest 4..=18 BROKERS, broker fetch;
-    LIST_OFFSETS = 2 ListOffsetsRequest 1..=10 BROKERS, broker list_offsets;
+    LIST_OFFSETS = 2 ListOffsetsRequest 1..=11 BROKERS, broker list_offsets;
     METADATA = 3 MetadataRequest 0..=13 CLIENT, broker metadata;
-    OFFSET_COMMIT = 8 OffsetCommitRequest 2..=9 CLIENT, broker offset_commit;
-    OFFSET_FETCH = 9 OffsetFetchRequest 1..=9 CLIENT, broker offset_fetch;
+    OFFSET_COMMIT = 8 OffsetCommitRequest 2..=10 CLIENT, broker offset_commit;
+    OFFSET_FETCH = 9 OffsetFetchRequest 1..=10 CLIENT, broker offset_fetch;
     FIND_COORDINATOR = 10 FindCoordinatorRequest 0..=6 CLIENT, broker find_coordinator;
     JOIN_GROUP = 11 JoinGroupRequest 0..=9 CLIENT, broker join_group;
     HEARTBEAT = 12 HeartbeatRequest 0..=4 CLIENT, broker heartbeat;
@@ -181,7 +181,7 @@ api_table! {
     DESCRIBE_GROUPS = 15 DescribeGroupsRequest 0..=6 CLIENT, broker describe_groups;
     LIST_GROUPS = 16 ListGroupsRequest 0..=5 CLIENT, broker list_groups;
     SASL_HANDSHAKE = 17 SaslHandshakeRequest 0..=1 EVERYWHERE, broker sasl_handshake, controller sasl_handshake;
-    API_VERSIONS = 18 ApiVersionsRequest 0..=4 EVERYWHERE, broker api_versions, controller api_versions;
+    API_VERSIONS = 18 ApiVersionsRequest 0..=5 EVERYWHERE, broker api_versions, controller api_versions;
     CREATE_TOPICS = 19 CreateTopicsRequest 2..=7 CLIENT (results 32_768), forwarded create_topics;
     DELETE_TOPICS = 20 DeleteTopicsRequest 1..=6 CLIENT, forwarded delete_topics;
     DELETE_RECORDS = 21 DeleteRecordsRequest 0..=2 CLIENT, broker delete_records;
@@ -190,8 +190,8 @@ api_table! {
     ADD_PARTITIONS_TO_TXN = 24 AddPartitionsToTxnRequest 0..=5 BROKERS, broker add_partitions_to_txn;
     ADD_OFFSETS_TO_TXN = 25 AddOffsetsToTxnRequest 0..=4 CLIENT, broker add_offsets_to_txn;
     END_TXN = 26 EndTxnRequest 0..=5 CLIENT, broker end_txn;
-    WRITE_TXN_MARKERS = 27 WriteTxnMarkersRequest 1..=1 BROKERS, broker write_txn_markers;
-    TXN_OFFSET_COMMIT = 28 TxnOffsetCommitRequest 0..=5 CLIENT, broker txn_offset_commit;
+    WRITE_TXN_MARKERS = 27 WriteTxnMarkersRequest 1..=2 BROKERS, broker write_txn_markers;
+    TXN_OFFSET_COMMIT = 28 TxnOffsetCommitRequest 0..=6 CLIENT, broker txn_offset_commit;
     DESCRIBE_ACLS = 29 DescribeAclsRequest 1..=3 ADMIN, broker describe_acls, controller describe_acls;
     CREATE_ACLS = 30 CreateAclsRequest 1..=3 ADMIN, forwarded create_acls;
     DELETE_ACLS = 31 DeleteAclsRequest 1..=3 ADMIN, forwarded delete_acls;
@@ -199,12 +199,12 @@ api_table! {
         broker describe_configs, controller describe_configs;
     ALTER_CONFIGS = 33 AlterConfigsRequest 0..=2 ADMIN, forwarded alter_configs;
     ALTER_REPLICA_LOG_DIRS = 34 AlterReplicaLogDirsRequest 1..=2 CLIENT, broker alter_replica_log_dirs;
-    DESCRIBE_LOG_DIRS = 35 DescribeLogDirsRequest 1..=4 CLIENT, broker describe_log_dirs;
+    DESCRIBE_LOG_DIRS = 35 DescribeLogDirsRequest 1..=5 CLIENT, broker describe_log_dirs;
     SASL_AUTHENTICATE = 36 SaslAuthenticateRequest 0..=2 EVERYWHERE,
         broker sasl_authenticate, controller sasl_authenticate;
     CREATE_PARTITIONS = 37 CreatePartitionsRequest 0..=3 CLIENT, forwarded create_partitions;
     DESCRIBE_DELEGATION_TOKEN = 41 DescribeDelegationTokenRequest 1..=3 CLIENT, broker describe_delegation_token;
-    DELETE_GROUPS = 42 DeleteGroupsRequest 0..=2 CLIENT, broker delete_groups;
+    DELETE_GROUPS = 42 DeleteGroupsRequest 0..=3 CLIENT, broker delete_groups;
     ELECT_LEADERS = 43 ElectLeadersRequest 0..=2 CLIENT, forwarded elect_leaders;
     INCREMENTAL_ALTER_CONFIGS = 44 IncrementalAlterConfigsRequest 0..=1 ADMIN, forwarded incremental_alter_configs;
     ALTER_PARTITION_REASSIGNMENTS = 45 AlterPartitionReassignmentsRequest 0..=1 ADMIN,
@@ -225,7 +225,7 @@ api_table! {
     DESCRIBE_CLUSTER = 60 DescribeClusterRequest 0..=2 ADMIN, broker describe_cluster, controller describe_cluster;
     DESCRIBE_PRODUCERS = 61 DescribeProducersRequest 0..=0 CLIENT, broker describe_producers;
     BROKER_REGISTRATION = 62 BrokerRegistrationRequest 0..=4 CONTROLLER, operation broker_registration;
-    BROKER_HEARTBEAT = 63 BrokerHeartbeatRequest 0..=1 CONTROLLER, operation broker_heartbeat;
+    BROKER_HEARTBEAT = 63 BrokerHeartbeatRequest 0..=2 CONTROLLER, operation broker_heartbeat;
     UNREGISTER_BROKER = 64 UnregisterBrokerRequest 0..=0 ADMIN, forwarded unregister_broker;
     DESCRIBE_TRANSACTIONS = 65 DescribeTransactionsRequest 0..=0 CLIENT, broker describe_transactions;
     LIST_TRANSACTIONS = 66 ListTransactionsRequest 0..=2 CLIENT, broker list_transactions;
@@ -235,8 +235,9 @@ api_table! {
     ASSIGN_REPLICAS_TO_DIRS = 73 AssignReplicasToDirsRequest 0..=0 CONTROLLER, operation assign_replicas_to_dirs;
     LIST_CONFIG_RESOURCES = 74 ListConfigResourcesRequest 0..=1 CLIENT, broker list_config_resources;
     DESCRIBE_TOPIC_PARTITIONS = 75 DescribeTopicPartitionsRequest 0..=0 CLIENT, broker describe_topic_partitions;
-    ADD_RAFT_VOTER = 80 AddRaftVoterRequest 0..=0 ADMIN, quorum add_raft_voter;
+    ADD_RAFT_VOTER = 80 AddRaftVoterRequest 0..=1 ADMIN, quorum add_raft_voter;
     REMOVE_RAFT_VOTER = 81 RemoveRaftVoterRequest 0..=0 ADMIN, quorum remove_raft_voter;
+    UNREGISTER_CONTROLLER = 94 UnregisterControllerRequest 0..=0 ADMIN, quorum unregister_controller;
     RAFT = 20000 RaftRequest 0..=0 CONTROLLER, controller raft;
     METADATA_FETCH = 20001 MetadataFetchRequest 0..=0 CONTROLLER, controller metadata_fetch;
     BROKER_PROBE = 20002 BrokerProbeRequest 0..=0 INTER_BROKER, broker broker_probe;
@@ -326,14 +327,19 @@ fn advertised(api: &Api) -> ApiVersion {
     ApiVersion::default().with_api_key(api.key.0).with_min_version(api.advertised_min).with_max_version(api.max)
 }
 
-/// Validates the client software name and version, which are present from version 3 (`ApiVersionsRequest.isValid`,
-/// KIP-511).
+/// Validates an ApiVersions request (`ApiVersionsRequest.isValid`).
 ///
 /// # Errors
-/// `INVALID_REQUEST` unless both consist of letters, digits, `-` and `.`, and start and end with a letter or digit.
-pub fn validate_client_software(version: i16, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
+/// `INVALID_REQUEST` unless the client software's name and version consist of letters, digits, `-` and `.`, and start
+/// and end with a letter or digit (KIP-511), or if the request has only one of cluster id and node id (KIP-1242).
+pub fn validate_api_versions(version: i16, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
     let names = [&request.client_software_name, &request.client_software_version];
-    if version < 3 || names.iter().all(|name| is_software_name(name)) { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
+    let has_software = version < 3 || names.iter().all(|name| is_software_name(name));
+    if has_software && request.cluster_id.is_none() == (request.node_id == -1) {
+        Ok(())
+    } else {
+        Err(ErrorCode::InvalidRequest)
+    }
 }
 
 fn is_software_name(name: &str) -> bool {

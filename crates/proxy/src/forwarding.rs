@@ -342,7 +342,8 @@ impl<I: Interceptor> ClientConnection<'_, I> {
     ) -> Option<Bytes> {
         let (head, format, names) = (&exchange.head, Format::of_response(&exchange.head), self.0.topic_names());
         let decode = || format.decode_response(&frame);
-        if let Some(metadata) = (head.api_key == api::METADATA).then(decode).flatten() {
+        let has_names = [api::METADATA, api::DESCRIBE_TOPIC_PARTITIONS, api::CREATE_TOPICS].contains(&head.api_key);
+        if let Some(metadata) = has_names.then(decode).flatten() {
             names.lock().learn(&metadata);
         }
         self.0.on_response(&exchange.note, head, &frame).await;

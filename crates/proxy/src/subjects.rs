@@ -25,7 +25,7 @@ pub const TRANSACTIONAL_ID: &[&str] = &["transactional_id", "v3_and_below_transa
 /// After this many topics the names are learned anew.
 const TOPIC_NAMES_MAX: usize = 100_000;
 
-/// The names of topic ids. A client learns an id from a Metadata response, so the proxy has seen it too.
+/// The names of topic ids. A client learns an id from a response that also has the name, so the proxy has seen it too.
 #[derive(Default)]
 pub struct TopicNames(SortedMap<Vec<u8>, String>);
 

@@ -66,7 +66,7 @@ impl AdminOperation {
                  'set orders min.insync.replicas=2', 'set broker 2 log.roll.ms=5000', \
                  'set all brokers log.roll.ms=5000', 'set group readers consumer.session.timeout.ms=50000', \
                  'delete orders-0 to 40', 'delete orders-0', 'unregister 3', \
-                 'finalize 31' or 'finalize transaction.version=2'"
+                 'finalize 33' or 'finalize transaction.version=2'"
             )
         };
         let words: Vec<&str> = text.split_whitespace().collect();
@@ -236,7 +236,7 @@ mod tests {
             "delete orders-0 to 40",
             "delete orders-0",
             "unregister 3",
-            "finalize 31",
+            "finalize 33",
             "finalize transaction.version=2",
         ] {
             assert_eq!(AdminOperation::parse(words).expect("the operation parses").to_string(), words);

@@ -89,7 +89,7 @@ impl JsonSchema for PropertyMap {
 }
 
 /// The server properties that follow from the hosts and disks of a run.
-const HOST_KEYS: [&str; 20] = [
+const HOST_KEYS: [&str; 21] = [
     "advertised.listeners",
     "broker.id",
     "broker.rack",
@@ -97,6 +97,7 @@ const HOST_KEYS: [&str; 20] = [
     "controller.quorum.auto.join.enable",
     "controller.quorum.bootstrap.servers",
     "controller.quorum.voters",
+    "cordoned.log.dirs",
     "early.start.listeners",
     "gregor.http.listener",
     "gregor.log.format",

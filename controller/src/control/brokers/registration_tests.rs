@@ -82,3 +82,24 @@ fn registration_without_quorum_id_starts_restart_grace_period_only_when_accepted
         fixture.wait(TIMEOUT);
     }
 }
+
+#[test]
+fn cordon_survives_restart_and_snapshot_until_broker_lifts_it() {
+    let mut fixture = Fixture::with_brokers(&[], 2);
+    fixture.topic("orders", &[&[2]], &[]);
+    let all = fixture.registration(1, 1, None).log_dirs;
+    fixture.send(fixture.heartbeat_request(1).with_cordoned_log_dirs(Some(all)));
+    fixture.restart(1, 2, None);
+    assert_eq!(Image::decode(&fixture.image.encode()).unwrap(), fixture.image);
+    assert_eq!(fixture.reassign("orders", Some(&[1]), true).0, ErrorCode::InvalidReplicaAssignment);
+    fixture.send(fixture.heartbeat_request(1).with_cordoned_log_dirs(Some(Vec::new())));
+    assert_eq!(fixture.reassign("orders", Some(&[1]), true).0, ErrorCode::None);
+}
+
+#[test]
+fn cordon_is_not_stored_before_its_metadata_version() {
+    let mut fixture = Fixture::with_brokers(&[("gregor.metadata.version.max", "31")], 1);
+    let (all, before) = (fixture.registration(1, 1, None).log_dirs, fixture.image.offset());
+    fixture.send(fixture.heartbeat_request(1).with_cordoned_log_dirs(Some(all)));
+    assert_eq!(fixture.image.offset(), before);
+}

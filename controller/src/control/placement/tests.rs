@@ -52,9 +52,9 @@ fn placement_errors_match_kafka_messages() {
         [error(&[(1, None, false)], 0), error(&[(1, None, false)], 2), error(&[(1, None, true)], 1), error(&[], 1)];
     insta::assert_snapshot!(errors.join("\n"), @"
     Invalid replication factor 0: the replication factor must be positive.
-    The target replication factor of 2 cannot be reached because only 1 broker(s) are registered.
-    All brokers are currently fenced.
-    All brokers are currently fenced.
+    The target replication factor of 2 cannot be reached because only 1 broker(s) are registered or some brokers have all their log directories cordoned.
+    All brokers are currently fenced, or have all their log directories cordoned.
+    All brokers are currently fenced, or have all their log directories cordoned.
     ");
 }
 

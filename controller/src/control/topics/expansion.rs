@@ -264,7 +264,7 @@ mod tests {
         insta::assert_snapshot!(outcomes(&mut fixture, vec![grow_to("alone", 10_002)], false), @"alone POLICY_VIOLATION Excessively large number of partitions per request.");
         fixture.fence(1);
         fixture.fence(2);
-        insta::assert_snapshot!(outcomes(&mut fixture, vec![grow_to("alone", 2)], false), @"alone INVALID_REPLICATION_FACTOR Unable to replicate the partition 1 time(s): All brokers are currently fenced.");
+        insta::assert_snapshot!(outcomes(&mut fixture, vec![grow_to("alone", 2)], false), @"alone INVALID_REPLICATION_FACTOR Unable to replicate the partition 1 time(s): All brokers are currently fenced, or have all their log directories cordoned.");
     }
 
     #[test]

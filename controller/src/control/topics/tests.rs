@@ -99,7 +99,7 @@ fn create_topics_rejects_invalid_partition_count_or_replication_factor() {
     b INVALID_PARTITIONS Number of partitions was set to an invalid non-positive value.
     c INVALID_REPLICATION_FACTOR Replication factor must be larger than 0, or -1 to use the default value.
     d INVALID_REPLICATION_FACTOR Replication factor must be larger than 0, or -1 to use the default value.
-    e INVALID_REPLICATION_FACTOR Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because only 2 broker(s) are registered.
+    e INVALID_REPLICATION_FACTOR Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because only 2 broker(s) are registered or some brokers have all their log directories cordoned.
     ");
     insta::assert_snapshot!(outcomes(&mut fixture, vec![topic("f", 10_001, 1), topic("g", 1, 1)]), @"
     f POLICY_VIOLATION Excessively large number of partitions per request.
@@ -107,7 +107,7 @@ fn create_topics_rejects_invalid_partition_count_or_replication_factor() {
     ");
     fixture.fence(1);
     fixture.fence(2);
-    insta::assert_snapshot!(outcomes(&mut fixture, vec![topic("h", 1, 1)]), @"h INVALID_REPLICATION_FACTOR Unable to replicate the partition 1 time(s): All brokers are currently fenced.");
+    insta::assert_snapshot!(outcomes(&mut fixture, vec![topic("h", 1, 1)]), @"h INVALID_REPLICATION_FACTOR Unable to replicate the partition 1 time(s): All brokers are currently fenced, or have all their log directories cordoned.");
 }
 
 #[test]

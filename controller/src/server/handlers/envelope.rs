@@ -9,6 +9,7 @@
 mod add_raft_voter;
 mod describe_quorum;
 mod remove_raft_voter;
+mod unregister_controller;
 
 use super::ControllerApis;
 use crate::{

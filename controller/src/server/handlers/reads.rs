@@ -28,7 +28,7 @@ const CONTROLLERS: i8 = 2;
 
 /// Handles ApiVersions (18): returns the controller plane's APIs and the finalized features.
 pub fn api_versions(handlers: &ControllerApis, version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
-    if let Err(code) = api::validate_client_software(version, request) {
+    if let Err(code) = api::validate_api_versions(version, request) {
         return ApiVersionsResponse::default().with_error_code(code.code());
     }
     let (finalized, supported) = reported_features(&handlers.raft.applied().image(), handlers.quorum.metadata_versions);

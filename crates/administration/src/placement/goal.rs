@@ -58,6 +58,20 @@ impl PlacementSurvey {
         }
     }
 
+    fn takes_replicas(&self, id: BrokerId) -> bool {
+        self.is_live(id) && !self.cordoned.contains(&id)
+    }
+
+    /// The controller rejects a reassignment even if it only keeps a replica on a cordoned broker.
+    fn check_uncordoned(
+        &self,
+        assignment: &ReplicaAssignment,
+        drained: &SortedSet<BrokerId>,
+    ) -> Result<(), PlacementError> {
+        let stuck = assignment.values().flatten().find(|id| self.cordoned.contains(*id) && !drained.contains(*id));
+        stuck.map_or(Ok(()), |id| Err(PlacementError::Cordoned(*id)))
+    }
+
     fn plan_spread(
         &self,
         drained: &SortedSet<BrokerId>,
@@ -68,7 +82,8 @@ impl PlacementSurvey {
             let drain = drained.iter().chain([id]).copied().collect();
             return Err(PlacementError::BrokerDown { id: *id, replicas: self.replicas_on(*id), drain });
         }
-        let remaining = self.brokers.iter().filter(|(id, broker)| !broker.is_fenced && !drained.contains(*id));
+        self.check_uncordoned(&self.assignment, drained)?;
+        let remaining = self.brokers.iter().filter(|(id, _)| self.takes_replicas(**id) && !drained.contains(*id));
         let racks = remaining.map(|(id, broker)| (*id, broker.rack.clone())).collect();
         Ok(plan::plan(&racks, &self.assignment, scope)?)
     }
@@ -79,7 +94,8 @@ impl PlacementSurvey {
         if assignment.is_empty() {
             return Err(PlacementError::Missing(format!("topic {topic}")));
         }
-        let live = self.brokers.values().filter(|broker| !broker.is_fenced);
+        self.check_uncordoned(&assignment, &SortedSet::new())?;
+        let live = self.brokers.values().filter(|broker| self.takes_replicas(broker.broker_id));
         let mut brokers: Vec<_> = live.map(|broker| (broker.broker_id, broker.rack.as_deref())).collect();
         brokers.sort_by_cached_key(|(id, _)| self.replicas_on(*id));
         plan::resize(&brokers, &assignment, |tp, id| self.partitions[tp].1.isr.contains(&id), factor)

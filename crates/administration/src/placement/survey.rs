@@ -31,6 +31,8 @@ pub struct PlacementSurvey {
     pub running: Reassignments,
     /// The replicas once those reassignments are complete.
     pub assignment: ReplicaAssignment,
+    /// The live brokers that receive no new replicas.
+    pub cordoned: SortedSet<BrokerId>,
     /// The size of each log on each live broker.
     logs: SortedMap<BrokerId, SortedMap<PartitionName, u64>>,
 }
@@ -67,7 +69,9 @@ impl PlacementSurvey {
         let live = brokers.values().filter(|broker| !broker.is_fenced).map(|broker| broker.broker_id);
         let admin = &Admin::new(session.cluster.clone(), LOG_SIZES_TIMEOUT);
         let sizes = live.map(|id| async move { admin.log_sizes(id, None).await.map(|sizes| (id, sizes)) });
-        let logs = try_join_all(sizes).await?.into_iter().collect();
+        let logs: SortedMap<_, _> = try_join_all(sizes).await?.into_iter().collect();
+        let cordons = try_join_all(logs.keys().map(|id| admin.is_cordoned(*id))).await?;
+        let cordoned = logs.keys().zip(cordons).filter_map(|(id, is_cordoned)| is_cordoned.then_some(*id)).collect();
         // A partition that is being reassigned is described with its old and its new replicas. The two lists also
         // cover a reassignment that starts or ends in between.
         let mut running = session.admin.list_partition_reassignments().await?;
@@ -78,7 +82,7 @@ impl PlacementSurvey {
             (tp.clone(), running.get(tp).map_or(&described.replicas, |reassignment| &reassignment.target).clone())
         });
         let assignment = assignment.collect();
-        Ok(Self { brokers, partitions, running, assignment, logs })
+        Ok(Self { brokers, partitions, running, assignment, cordoned, logs })
     }
 
     /// Returns whether the broker is registered and not fenced.

@@ -41,6 +41,7 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::flag(&["--human-readable"], "With --replication, show how long ago each time is."),
     OptionSpec::value(&["--controller-id", "-i"], "ID", "The controller to remove."),
     OptionSpec::value(&["--controller-directory-id", "-d"], "ID", "The directory id of the controller to remove."),
+    OptionSpec::flag(&["--unregister"], "Also unregister the controller once it is removed."),
     OptionSpec::flag(&["--dry-run"], "Print what would be done, but do not do it."),
 ];
 
@@ -162,5 +163,15 @@ fn remove(options: &ToolOptions) -> Result<(), CliError> {
     }
     let verb = if options.has("--dry-run") { "DRY RUN of removing " } else { "Removed " };
     println!("{verb} KRaft controller {id} with directory id {directory_id}");
+    if options.has("--unregister") && options.has("--dry-run") {
+        println!("DRY RUN of unregistering KRaft controller {id}");
+    } else if options.has("--unregister") {
+        let config = ToolClientConfig::new(options)?;
+        block_on_real(async { config.admin().unregister_controller(id).await }).map_err(|error| {
+            let remedy = format!("To try again, run `kafka-cluster.sh unregister-controller --id {id}`");
+            CliError::new(format!("Failed to unregister controller {id}: {} {remedy}", broker_message(&error)))
+        })?;
+        println!("Unregistered KRaft controller {id}");
+    }
     Ok(())
 }

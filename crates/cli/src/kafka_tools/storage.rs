@@ -16,7 +16,7 @@ use std::{path::Path, process::ExitCode};
 use storage::directory::MetaProperties;
 
 /// The names that Kafka's `MetadataVersion` has for the levels of `metadata.version`.
-const METADATA_VERSION_NAMES: [(i16, &str); 2] = [(30, "4.3-IV0"), (31, "4.4-IV0")];
+const METADATA_VERSION_NAMES: [(i16, &str); 4] = [(30, "4.3-IV0"), (31, "4.4-IV0"), (32, "4.4-IV1"), (33, "4.4-IV2")];
 
 pub const TOOL: Tool = Tool {
     name: "kafka-storage",

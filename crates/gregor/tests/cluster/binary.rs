@@ -253,7 +253,7 @@ fn binary_runs_kafka_tool_when_invoked_by_script_name() {
     let id = text(&run("kafka-storage.sh", &["random-uuid"]).stdout).trim().to_string();
     let format = ["format", "--standalone", "-t", &id, "-c", &config, "-S", "SCRAM-SHA-256=[name=a,password=b]"];
     let formatted = run("kafka-storage.sh", &format);
-    let expected = format!("Formatting metadata directory {data} with metadata.version 4.4-IV0.\n");
+    let expected = format!("Formatting metadata directory {data} with metadata.version 4.4-IV2.\n");
     assert_eq!(text(&formatted.stdout), expected, "{}", text(&formatted.stderr));
     assert!(std::path::Path::new(&data).join("bootstrap.users").is_file());
     let again = run("kafka-storage.sh", &format);

@@ -64,10 +64,13 @@ impl Committer {
     fn is_anonymous(&self) -> bool {
         self.generation_or_member_epoch == Generation::NONE.0 && self.member.is_empty() && self.instance.is_none()
     }
-}
 
-/// The first version of OffsetCommit that supports `GROUP_ID_NOT_FOUND` (KIP-848).
-const GROUP_NOT_FOUND_SINCE: i16 = 9;
+    /// Whether the response may have `GROUP_ID_NOT_FOUND` and `STALE_MEMBER_EPOCH`: from version 9 of OffsetCommit
+    /// (KIP-848) and version 6 of TxnOffsetCommit (KIP-1319).
+    fn knows_consumer_group_errors(&self) -> bool {
+        self.api_version >= if self.is_transactional { 6 } else { 9 }
+    }
+}
 
 #[instrumentation::mutate]
 impl GroupShard {
@@ -159,15 +162,17 @@ impl GroupShard {
                 let partitions = commits.iter().map(|commit| (commit.topic_id, commit.partition));
                 let validated = found.validate_commit(member, epoch, partitions, *api_version, *is_transactional);
                 validated.map_err(|error| match error {
-                    // A producer does not know this error, and aborts its transaction after `ILLEGAL_GENERATION`.
-                    OffsetValidationError::StaleMemberEpoch { .. } if *is_transactional => ErrorCode::IllegalGeneration,
+                    // An older producer aborts its transaction after `ILLEGAL_GENERATION`.
+                    OffsetValidationError::StaleMemberEpoch { .. }
+                        if *is_transactional && !committer.knows_consumer_group_errors() =>
+                    {
+                        ErrorCode::IllegalGeneration
+                    }
                     error => error.code(),
                 })
             }
             None if committer.generation_or_member_epoch < 0 => Ok(()),
-            None if !committer.is_transactional && committer.api_version >= GROUP_NOT_FOUND_SINCE => {
-                Err(ErrorCode::GroupIdNotFound)
-            }
+            None if committer.knows_consumer_group_errors() => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
         }
     }

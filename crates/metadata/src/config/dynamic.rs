@@ -12,6 +12,7 @@ use protocol::security::RELOADABLE_KEYS;
 /// (`DynamicBrokerConfig.AllDynamicConfigs`), and in gregor they take effect immediately or have no effect at all.
 const OTHER_DYNAMIC_KEYS: &[&str] = &[
     "background.threads",
+    "cordoned.log.dirs",
     "follower.replication.throttled.rate",
     "gregor.producer.ids.max",
     "leader.replication.throttled.rate",

@@ -18,6 +18,9 @@ pub struct BrokerImage {
     pub rack: Option<String>,
     /// The broker's online log directories.
     pub directories: Vec<DirectoryId>,
+    /// The log directories that receive no new replicas (KIP-1066). A snapshot has them in a section of its own.
+    #[serde(skip)]
+    pub cordoned: Vec<DirectoryId>,
     /// Whether the broker is fenced, because it has no active session yet or any more. A fenced broker cannot be a
     /// leader or join an ISR.
     pub fenced: bool,
@@ -34,6 +37,11 @@ impl BrokerImage {
     /// Returns whether the broker may be a leader or join an ISR: it is unfenced and not in controlled shutdown.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.controlled_shutdown
+    }
+
+    /// Returns whether the broker receives no new replicas, because all of its online log directories are cordoned.
+    pub fn is_cordoned(&self) -> bool {
+        !self.cordoned.is_empty() && self.directories.iter().all(|directory| self.cordoned.contains(directory))
     }
 
     /// Returns the endpoint with this listener name.

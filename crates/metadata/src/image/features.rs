@@ -9,11 +9,10 @@ use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 /// The feature that versions the metadata format (KIP-778).
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The levels of [`METADATA_VERSION`] that this build supports, as a broker or a controller. The numbers are Kafka's,
-/// so that its tools can name them (30 is 4.3-IV0, 31 is 4.4-IV0). [`crate::record`] lists the records that each level
+/// so that its tools can name them (30 is 4.3-IV0, 33 is 4.4-IV2). [`crate::record`] lists the records that each level
 /// adds. A node also refuses a log that has been upgraded but still has records of a level below the minimum, so raise
-/// the minimum only past levels that no release has written. Level 31 adds no record: with two levels, one build can
-/// test the upgrade procedure.
-pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 30, max: 31 };
+/// the minimum only past levels that no release has written.
+pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 30, max: 33 };
 /// The feature whose level is 1 if the controller quorum is dynamic (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Kafka's features that gregor always has at level 1: the consumer group protocol (KIP-848) and eligible leader

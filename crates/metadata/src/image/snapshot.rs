@@ -16,6 +16,9 @@ use std::{hash::Hasher, sync::Arc};
 
 /// The version of the layout. A node may write another only once the finalized `metadata.version` has it.
 const VERSION: u16 = 7;
+/// The layout in which the cordoned directories of each broker follow the body. It is written only if there are any,
+/// which implies the `metadata.version` of their record.
+const CORDON_VERSION: u16 = 8;
 
 /// The reason why a snapshot cannot be decoded.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +30,7 @@ pub enum SnapshotError {
         length: usize,
     },
     /// The snapshot was written by another gregor, or the input is not a snapshot.
-    #[error("metadata snapshot of unknown version {version}, this build reads version {VERSION}")]
+    #[error("metadata snapshot of unknown version {version}, this build reads versions {VERSION} and {CORDON_VERSION}")]
     UnknownVersion {
         /// The version in the header.
         version: u16,
@@ -92,7 +95,12 @@ impl Image {
             terms: &self.terms,
             security: self.security.to_section(),
         };
-        let bytes = postcard::to_extend(&body, VERSION.to_be_bytes().to_vec());
+        let has_cordons = self.brokers().any(|(_, broker)| !broker.cordoned.is_empty());
+        let version = if has_cordons { CORDON_VERSION } else { VERSION };
+        let mut bytes = postcard::to_extend(&body, version.to_be_bytes().to_vec());
+        for (_, broker) in self.brokers().filter(|_| has_cordons) {
+            bytes = bytes.and_then(|bytes| postcard::to_extend(&broker.cordoned, bytes));
+        }
         Bytes::from(bytes.expect("serializing sized fields into a Vec cannot fail"))
     }
 
@@ -105,11 +113,14 @@ impl Image {
             return Err(SnapshotError::TooShort { length: bytes.len() });
         };
         let version = u16::from_be_bytes(*version);
-        if version != VERSION {
+        if version != VERSION && version != CORDON_VERSION {
             return Err(SnapshotError::UnknownVersion { version });
         }
-        let (body, rest) =
-            postcard::take_from_bytes::<Body>(body).map_err(|cause| SnapshotError::Malformed { version, cause })?;
+        let malformed = |cause| SnapshotError::Malformed { version, cause };
+        let (mut body, mut rest) = postcard::take_from_bytes::<Body>(body).map_err(malformed)?;
+        for (_, broker) in body.brokers.iter_mut().filter(|_| version == CORDON_VERSION) {
+            (broker.cordoned, rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
+        }
         match rest.len() {
             0 => Ok(body.into_image()),
             extra => Err(SnapshotError::TrailingBytes { version, extra }),

@@ -161,6 +161,10 @@ fn record() -> impl Strategy<Value = Record> {
         id_and_epoch()
             .prop_map(|(broker_id, broker_epoch)| Record::BrokerControlledShutdown { broker_id, broker_epoch }),
         id_and_epoch().prop_map(|(broker_id, broker_epoch)| Record::UnregisterBroker { broker_id, broker_epoch }),
+        (id_and_epoch(), any::<u128>()).prop_map(|((broker_id, broker_epoch), directory)| {
+            let directories = vec![DirectoryId(Uuid::from_u128(directory))];
+            Record::BrokerCordonedDirectories { broker_id, broker_epoch, directories }
+        }),
         (".{0,9}", topic_id()).prop_map(|(name, topic_id)| Record::Topic { name, topic_id }),
         topic_id().prop_map(|topic_id| Record::RemoveTopic { topic_id }),
         partition(),

@@ -21,19 +21,19 @@ fn client_listener_excludes_internal_and_controller_apis() {
 }
 
 #[test]
-fn advertised_versions_are_subset_of_kafka_4_3() {
+fn advertised_apis_have_versions_of_kafka_4_4() {
     // All APIs that a Kafka broker advertises: API key, minimum version, maximum version.
     #[rustfmt::skip]
     let kafka = [
         (0, 0, 13), (1, 4, 18), (2, 1, 11), (3, 0, 13), (8, 2, 10), (9, 1, 10), (10, 0, 6), (11, 0, 9), (12, 0, 4),
-        (13, 0, 5), (14, 0, 5), (15, 0, 6), (16, 0, 5), (17, 0, 1), (18, 0, 4), (19, 2, 7), (20, 1, 6), (21, 0, 2),
-        (22, 0, 5), (23, 2, 4), (24, 0, 5), (25, 0, 4), (26, 0, 5), (27, 1, 2), (28, 0, 5), (29, 1, 3), (30, 1, 3),
+        (13, 0, 5), (14, 0, 5), (15, 0, 6), (16, 0, 5), (17, 0, 1), (18, 0, 5), (19, 2, 7), (20, 1, 6), (21, 0, 2),
+        (22, 0, 5), (23, 2, 4), (24, 0, 5), (25, 0, 4), (26, 0, 5), (27, 1, 2), (28, 0, 6), (29, 1, 3), (30, 1, 3),
         (31, 1, 3), (32, 1, 4), (33, 0, 2), (34, 1, 2), (35, 1, 5), (36, 0, 2), (37, 0, 3), (38, 1, 3), (39, 1, 2),
-        (40, 1, 2), (41, 1, 3), (42, 0, 2), (43, 0, 2), (44, 0, 1), (45, 0, 1), (46, 0, 0), (47, 0, 0), (48, 0, 1),
+        (40, 1, 2), (41, 1, 3), (42, 0, 3), (43, 0, 2), (44, 0, 1), (45, 0, 1), (46, 0, 0), (47, 0, 0), (48, 0, 1),
         (49, 0, 1), (50, 0, 0), (51, 0, 0), (55, 0, 2), (57, 0, 2), (60, 0, 2), (61, 0, 0), (64, 0, 0), (65, 0, 0),
         (66, 0, 2), (68, 0, 1), (69, 0, 1), (74, 0, 1), (75, 0, 0), (76, 1, 1), (77, 1, 1), (78, 1, 2), (79, 1, 2),
-        (80, 0, 1), (81, 0, 0), (83, 0, 0), (84, 0, 0), (85, 0, 1), (86, 0, 0), (87, 0, 1), (88, 0, 0), (89, 0, 0),
-        (90, 0, 1), (91, 0, 0), (92, 0, 0),
+        (80, 0, 1), (81, 0, 0), (83, 0, 0), (84, 0, 0), (85, 0, 1), (86, 0, 0), (87, 0, 1), (88, 0, 1), (89, 0, 1),
+        (90, 0, 1), (91, 0, 0), (92, 0, 0), (93, 0, 0), (94, 0, 0),
     ];
     let response = api_versions_response(4, Plane::Client, &FinalizedFeatures::default(), &[]);
     let ours: Vec<_> =
@@ -41,7 +41,7 @@ fn advertised_versions_are_subset_of_kafka_4_3() {
     for (key, min, max) in ours {
         let expected = kafka.iter().find(|expected| expected.0 == key).unwrap();
         assert_eq!(min, expected.1, "the minimum version of API {key} differs from Kafka's");
-        assert!(max <= expected.2, "{key}");
+        assert_eq!(max, expected.2, "the maximum version of API {key} differs from Kafka's");
     }
 }
 
@@ -107,13 +107,13 @@ fn api_versions_requires_valid_client_software_from_v3() {
             .with_client_software_name(StrBytes::from_string(name.to_owned()))
             .with_client_software_version(StrBytes::from_string(version.to_owned()))
     };
-    assert_eq!(validate_client_software(3, &named("apache-kafka-java", "4.3.1")), Ok(()));
-    assert_eq!(validate_client_software(3, &named("a", "1")), Ok(()));
+    assert_eq!(validate_api_versions(3, &named("apache-kafka-java", "4.3.1")), Ok(()));
+    assert_eq!(validate_api_versions(3, &named("a", "1")), Ok(()));
     for (name, version) in [("", "1"), ("a", ""), ("-a", "1"), ("a.", "1"), ("a b", "1"), ("a", "1_2"), ("\u{e9}", "1")]
     {
-        let rejected = validate_client_software(3, &named(name, version));
+        let rejected = validate_api_versions(3, &named(name, version));
         assert_eq!(rejected, Err(ErrorCode::InvalidRequest), "{name:?} {version:?}");
-        assert_eq!(validate_client_software(2, &named(name, version)), Ok(()));
+        assert_eq!(validate_api_versions(2, &named(name, version)), Ok(()));
     }
     assert_eq!(ApiVersionsRequest::KEY, API_VERSIONS.0);
 }

@@ -58,7 +58,7 @@ fn header_parsing_rejects_unsupported_key_or_version() {
 
 #[test]
 fn header_parsing_accepts_api_versions_of_any_version() {
-    for version in [-5, 5, i16::MAX] {
+    for version in [-5, 6, i16::MAX] {
         let head = parse_request_head(request(18, version, b"whatever"), Plane::Client).unwrap();
         assert!(head.is_unsupported_api_versions());
         assert_eq!(head.correlation_id, 9);
@@ -143,7 +143,7 @@ fn unsupported_api_versions_response_decodes_as_version_0() {
     assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
     assert_eq!(response.api_keys.len(), 1);
     let range = &response.api_keys[0];
-    assert_eq!((range.api_key, range.min_version, range.max_version), (api::API_VERSIONS.0, 0, 4));
+    assert_eq!((range.api_key, range.min_version, range.max_version), (api::API_VERSIONS.0, 0, 5));
 }
 
 #[test]

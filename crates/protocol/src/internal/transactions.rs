@@ -11,11 +11,11 @@ use uuid::Uuid;
 /// The tag of the one field that each of these structs gets.
 const TAG: i32 = 20_000;
 
-/// Adds the protocol of the transaction (as WriteTxnMarkers v2 does) and the offset of its decision in
-/// `__transaction_state` to a marker.
+/// Adds the protocol of the transaction and the offset of its decision in `__transaction_state` to a marker. The
+/// tagged field repeats the protocol, which version 1 of WriteTxnMarkers lacks.
 pub fn with_decision(marker: WritableTxnMarker, version: TransactionVersion, offset: Offset) -> WritableTxnMarker {
     let field = [&version.level().to_be_bytes()[..], &offset.0.to_be_bytes()].concat();
-    marker.with_unknown_tagged_field(TAG, field.into())
+    marker.with_transaction_version(version as i8).with_unknown_tagged_field(TAG, field.into())
 }
 
 /// Returns what [`with_decision`] added, if present.

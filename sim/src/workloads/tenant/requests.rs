@@ -75,7 +75,7 @@ impl Tenant {
             api::FETCH => self.fetch(connection, request, at).await,
             key => {
                 let response = connection.call_encoded(key, wire::encode(request, at.topic_id)).await.ok()?;
-                let fields = wire::decode(request.api.api(), request.version, &response);
+                let fields = wire::decode(request.api.api(), request.version, &response, at);
                 Some(judge(request.api, &fields.unwrap_or_else(|| panic!("the response to {request} is malformed"))))
             }
         }

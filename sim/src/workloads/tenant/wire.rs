@@ -1,7 +1,10 @@
 //! Pure. Writes a tenant's request and reads its response from the schema of the API, in any version and without the
 //! codec that the brokers use. Tagged fields are neither written nor read.
 
-use crate::{access::requests::FieldValue, event::TenantRequest};
+use crate::{
+    access::requests::FieldValue,
+    event::{NamedPartition, TenantRequest},
+};
 use bytes::{Bytes, BytesMut};
 use protocol::{
     api::Api,
@@ -47,14 +50,22 @@ pub(super) enum ResponseValue {
 }
 
 /// Returns the numbers and strings of a response at any depth, each with the name of its field, or `None` if the
-/// response does not match its schema.
-pub(super) fn decode(api: &Api, version: i16, frame: &Bytes) -> Option<Vec<(&'static str, ResponseValue)>> {
+/// response does not match its schema. Where a version has only the id of the topic `known`, that counts as its name.
+pub(super) fn decode(
+    api: &Api,
+    version: i16,
+    frame: &Bytes,
+    known: &NamedPartition,
+) -> Option<Vec<(&'static str, ResponseValue)>> {
     let mut values = Vec::new();
-    flatten(&Format::response(api, version).decode_response(frame)?, &mut values);
+    flatten(&Format::response(api, version).decode_response(frame)?, known, &mut values);
     Some(values)
 }
 
-fn flatten(parent: &Struct, values: &mut Vec<(&'static str, ResponseValue)>) {
+fn flatten(parent: &Struct, known: &NamedPartition, values: &mut Vec<(&'static str, ResponseValue)>) {
+    if parent.topic_id() == Some(known.topic_id) && parent.get(&["name"]).is_none() {
+        values.push(("name", ResponseValue::Text(known.topic.to_string())));
+    }
     for (field, value) in parent.fields.iter().filter(|(field, _)| field.tag.is_none()) {
         let is_text = matches!(field.kind, FieldType::String | FieldType::Bytes | FieldType::Array(FieldType::String));
         for value in value.one_or_many() {
@@ -63,7 +74,7 @@ fn flatten(parent: &Struct, values: &mut Vec<(&'static str, ResponseValue)>) {
                 Value::Bytes(bytes) if is_text && !bytes.is_empty() => {
                     values.push((field.name, ResponseValue::Text(String::from_utf8_lossy(bytes).into_owned())));
                 }
-                Value::Struct(inner) => flatten(inner, values),
+                Value::Struct(inner) => flatten(inner, known, values),
                 Value::Null | Value::Bytes(_) | Value::List(_) => {}
             }
         }

@@ -1,4 +1,7 @@
 //! AddRaftVoter (80): makes a controller a voter of a dynamic quorum (KIP-853).
+//!
+//! The response always follows the commit. `AckWhenCommitted` allows an earlier one for Kafka's controllers, which cannot
+//! fetch while they wait for it.
 
 use super::{ControllerApis, QuorumRequest, VoterChangeFailure, check_voter_change};
 use protocol::{

@@ -67,6 +67,19 @@ pub const FOLLOWER_FETCH: TenantApi = row(api::FETCH, &[(Read, Replication)]).na
 /// An incremental fetch that names no topic, in the session of the preceding fetch.
 pub const SESSION_FETCH: TenantApi = FETCH.named("in a session");
 
+const OFFSET_COMMIT: TenantApi = row(api::OFFSET_COMMIT, &[(Read, Group), (Read, Topic)]).with(&[
+    ("topic_id", TopicId),
+    ("generation_id_or_member_epoch", Number(-1)),
+    ("retention_time_ms", Number(-1)),
+    ("committed_offset", RequestId),
+]);
+const OFFSET_FETCH: TenantApi = row(api::OFFSET_FETCH, &[(Describe, Group), (Describe, Topic)])
+    .with(&[("topic_id", TopicId), ("member_epoch", Number(-1))])
+    .revealing("committed_offset");
+const TXN_OFFSET_COMMIT: TenantApi =
+    row(api::TXN_OFFSET_COMMIT, &[(Write, TransactionalId), (Read, Group), (Read, Topic)])
+        .with(&[("topic_id", TopicId)]);
+
 /// The requests that a tenant draws from.
 pub static TENANT_APIS: &[TenantApi] = &[
     PRODUCE,
@@ -115,14 +128,10 @@ pub static TENANT_APIS: &[TenantApi] = &[
     row(api::LEAVE_GROUP, &[(Read, Group)]),
     row(api::CONSUMER_GROUP_HEARTBEAT, &[(Read, Group), (Describe, Topic)])
         .with(&[("member_epoch", Number(1)), ("subscribed_topic_names", NameOf(Topic))]),
-    row(api::OFFSET_COMMIT, &[(Read, Group), (Read, Topic)]).with(&[
-        ("generation_id_or_member_epoch", Number(-1)),
-        ("retention_time_ms", Number(-1)),
-        ("committed_offset", RequestId),
-    ]),
-    row(api::OFFSET_FETCH, &[(Describe, Group), (Describe, Topic)])
-        .with(&[("member_epoch", Number(-1))])
-        .revealing("committed_offset"),
+    OFFSET_COMMIT.until(9),
+    OFFSET_COMMIT.named("by id").since(10).on(Existing),
+    OFFSET_FETCH.until(9),
+    OFFSET_FETCH.named("by id").since(10).on(Existing),
     row(api::OFFSET_FETCH, &[(Describe, Group)])
         .named("of all topics")
         .since(2)
@@ -154,7 +163,8 @@ pub static TENANT_APIS: &[TenantApi] = &[
     row(api::ADD_PARTITIONS_TO_TXN, &[(Write, TransactionalId), (Write, Topic)]).until(3),
     row(api::ADD_PARTITIONS_TO_TXN, &[(ClusterAction, Cluster)]).since(4).with(&[("verify_only", TRUE)]),
     row(api::ADD_OFFSETS_TO_TXN, &[(Write, TransactionalId), (Read, Group)]),
-    row(api::TXN_OFFSET_COMMIT, &[(Write, TransactionalId), (Read, Group), (Read, Topic)]),
+    TXN_OFFSET_COMMIT.until(5),
+    TXN_OFFSET_COMMIT.named("by id").since(6).on(Existing),
     row(api::END_TXN, &[(Write, TransactionalId)]),
     row(api::WRITE_TXN_MARKERS, &[(ClusterAction, Cluster)]).or_on_cluster(Alter),
     row(api::DESCRIBE_TRANSACTIONS, &[(Describe, TransactionalId)]),
@@ -228,8 +238,11 @@ pub static TENANT_APIS: &[TenantApi] = &[
     ]),
     row(api::DESCRIBE_DELEGATION_TOKEN, &[]).with(&[("owners", Null)]),
     // The cluster
-    row(api::API_VERSIONS, &[])
-        .with(&[("client_software_name", Text("tenant")), ("client_software_version", Text("1"))]),
+    row(api::API_VERSIONS, &[]).with(&[
+        ("client_software_name", Text("tenant")),
+        ("client_software_version", Text("1")),
+        ("node_id", Number(-1)),
+    ]),
     row(api::DESCRIBE_CLUSTER, &[]).with(&[("endpoint_type", Number(1))]),
     row(api::DESCRIBE_QUORUM, &[(Describe, Cluster)])
         .with(&[("topic_name", Text("__cluster_metadata"))])
@@ -246,6 +259,7 @@ pub static TENANT_APIS: &[TenantApi] = &[
         ("upgrade_type", Number(1)),
     ]),
     row(api::UNREGISTER_BROKER, &[(Alter, Cluster)]).with(&[("broker_id", ABSENT)]),
+    row(api::UNREGISTER_CONTROLLER, &[(Alter, Cluster)]).with(&[("controller_id", ABSENT)]),
     row(api::ADD_RAFT_VOTER, &[(Alter, Cluster)]).with(&[("voter_id", ABSENT)]),
     row(api::REMOVE_RAFT_VOTER, &[(Alter, Cluster)]).with(&[("voter_id", ABSENT)]),
 ];

@@ -56,6 +56,8 @@ keys! { KEYS
         "The time without contact from a majority of voters after which the quorum leader steps down.";
     public honoured "controller.quorum.voters", List, Some(""), Any,
         "The voters of a static controller quorum, as a comma-separated list of id@host:port.";
+    public honoured "cordoned.log.dirs", List, Some(""), Any,
+        "The entries of log.dirs that receive no new replicas, or * for all of them.";
     public honoured "default.replication.factor", Int, Some("1"), AtLeast(1),
         "The replication factor of a topic that is created without one.";
     public honoured "delete.topic.enable", Boolean, Some("true"), Any, "Whether topics can be deleted.";

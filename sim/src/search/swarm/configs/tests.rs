@@ -69,6 +69,7 @@ const BROKER_KEYS: Reasons = &[
     (
         REJECTS,
         &[
+            "cordoned.log.dirs",
             "delete.topic.enable",
             "gregor.producer.ids.max",
             "group.consumer.max.",

@@ -20,7 +20,8 @@ impl AcknowledgedCommits {
     /// Records a partition of an OffsetCommit response, or checks that one of an OffsetFetch response does not have an
     /// offset of a deleted topic. A commit that is retried could be for either topic, so only unique ones count.
     pub(super) fn check(&mut self, ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Result<(), String> {
-        let (Some(group), Some(topic), Some(_)) = (entry.group, entry.topic, entry.partition) else { return Ok(()) };
+        let topic = entry.topic.or_else(|| Some(&*ledger.image.topic(entry.topic_id?)?.name));
+        let (Some(group), Some(topic), Some(_)) = (entry.group, topic, entry.partition) else { return Ok(()) };
         let key = |metadata: &str| [group, topic, metadata].map(str::to_owned);
         if exchange.is(&[api::OFFSET_COMMIT]) {
             let metadata = exchange.request_for(entry).and_then(|sent| sent.find_text(&["committed_metadata"]));
@@ -34,7 +35,9 @@ impl AcknowledgedCommits {
         let from = loaded_at.clamp(exchange.sent_at.saturating_sub(SECOND), exchange.sent_at);
         let known = ledger.image_when(exchange.broker, from);
         let current = ledger.image.topic_by_name(topic).map(|topic| topic.id).filter(|id| id != committed_for);
-        let is_stale = current.zip(known).is_some_and(|(id, image)| image.topic(id).is_some());
+        // A request by id never gets the offset of another topic.
+        let is_stale =
+            current.is_some_and(|id| entry.topic_id.is_some() || known.is_some_and(|it| it.topic(id).is_some()));
         require(!is_stale, || format!("offset {} of the deleted topic", entry.fields.number("committed_offset")))
     }
 }
