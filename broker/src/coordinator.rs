@@ -3,7 +3,7 @@
 //!
 //! It loads a shard when this broker becomes the partition's leader (`loading`), runs the shard's operations and timers
 //! (`shard`), and closes it when the leader epoch ends. What a shard stores is up to its [`CoordinatorShard`]; the
-//! group coordinator and the transaction coordinator each have one.
+//! group, transaction and share coordinators each have one.
 
 mod loading;
 mod shard;
@@ -53,7 +53,7 @@ pub trait CoordinatorShard: Send + Sized + 'static {
     /// Returns the state before the first batch of the log.
     fn loader(context: &ShardContext<Self>) -> Self::Loader;
 
-    /// Replays the next record of the log. The log is compacted, and may hold batches that no coordinator wrote.
+    /// Replays the next record of the log. The log is compacted or pruned, and may hold batches that no coordinator wrote.
     ///
     /// # Errors
     /// If the record cannot be decoded. The runtime then skips it.
@@ -107,8 +107,9 @@ pub trait CoordinatorShard: Send + Sized + 'static {
         None
     }
 
-    /// Applies a record that an operation returned and that is now in the log.
-    fn apply(&mut self, record: &Self::Record);
+    /// Applies a record that an operation returned and that is now in the log. `start` is the offset of the
+    /// operation's first record.
+    fn apply(&mut self, start: Offset, record: &Self::Record);
 
     /// Ends an operation whose records, if it has any, are all applied.
     fn on_applied(&mut self, _clock: CoordinatorTime) {}
@@ -127,6 +128,12 @@ pub trait CoordinatorShard: Send + Sized + 'static {
 
     /// Handles the timeouts that have expired.
     fn expire(&mut self, context: &ShardContext<Self>, clock: CoordinatorTime) -> ShardEffects<Self>;
+
+    /// Runs before [`Self::expire`]. If the log is due to be pruned, returns the offset from which a replay gives the
+    /// present state. The records below it are deleted once that state is committed.
+    fn prune(&mut self, _context: &ShardContext<Self>, _clock: CoordinatorTime) -> Option<Offset> {
+        None
+    }
 
     /// Notes that the timeouts are postponed, because the partition accepts no appends.
     fn on_timers_postponed(&mut self, _clock: CoordinatorTime) {}

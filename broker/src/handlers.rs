@@ -70,6 +70,7 @@ mod remove_raft_voter;
 mod replica_read;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod share_state;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -88,6 +89,7 @@ use crate::{
     lifecycle::BrokerLifecycle,
     metadata_cache::MetadataCache,
     replica_manager::ReplicaManager,
+    share_coordinator::{ShareCoordinator, dead_letters::DeadLetterWriter, persister::SharePersister},
     topic_configs::TopicConfigCache,
     transaction_coordinator::{
         TransactionCoordinator,
@@ -96,7 +98,6 @@ use crate::{
     },
 };
 use ::metadata::image::Image;
-use auto_creation::AutoTopicCreation;
 use collections::SortedSet;
 use producer_ids::ProducerIdManager;
 use protocol::frame::{FrameError, RequestHead, decode_body};
@@ -113,7 +114,9 @@ use tracing::Instrument;
 use view::ClusterView;
 
 pub(crate) use api_versions::api_versions_for;
+pub(crate) use auto_creation::AutoTopicCreation;
 pub(crate) use broker_authenticate::{BrokerChallenge, ChallengeOutcome};
+pub(crate) use produce::validate_own_batch;
 
 /// A broker's links to the other nodes.
 pub struct NodeLinks {
@@ -143,6 +146,12 @@ pub struct Services {
     pub marker_writer: MarkerWriter,
     /// Checks with its coordinator that a transaction includes a partition, before the first append.
     pub verifier: TransactionVerifier,
+    /// The share coordinator.
+    pub share_coordinator: Arc<ShareCoordinator>,
+    /// The client of all share coordinators.
+    pub share_persister: Arc<SharePersister>,
+    /// Writes the dead letters of share groups.
+    pub dead_letters: Arc<DeadLetterWriter>,
     /// The link to the active controller for the broker's own requests.
     pub controllers: Arc<ControllerLink>,
     /// A separate link for forwarded client requests, which may be large.
@@ -163,7 +172,7 @@ pub struct Services {
     topic_configs: TopicConfigCache,
     validation_slots: produce::ValidationSlots,
     regex_matcher: RegexMatcher,
-    auto_creation: AutoTopicCreation,
+    auto_creation: Arc<AutoTopicCreation>,
 }
 
 /// Removes duplicate elements from a request: a client could otherwise multiply a large response by repeating one name.
@@ -184,6 +193,11 @@ impl Services {
     ) -> Self {
         let (node_id, properties) = (config.node_id, &config.properties);
         let (server_config, metadata) = (ServerConfig::new(properties), MetadataCache::new());
+        let auto_creation = Arc::new(AutoTopicCreation::new(properties.clone(), metadata.clone(), forwarding.clone()));
+        let share_coordinator = Arc::new(ShareCoordinator::new(node_id, properties, partitions.clone()));
+        let share_persister = Arc::new(SharePersister::new(&brokers, &metadata, &share_coordinator, &auto_creation));
+        let dead_letters =
+            Arc::new(DeadLetterWriter::new(&brokers, properties, &metadata, &partitions, &auto_creation));
         let coordinator =
             Arc::new(GroupCoordinator::new(node_id, CoordinatorConfig::new(properties), partitions.clone()));
         let marker_writer = MarkerWriter::new(partitions.clone(), coordinator.clone());
@@ -212,7 +226,10 @@ impl Services {
             validation_slots: produce::ValidationSlots::default(),
             regex_matcher: RegexMatcher::default(),
             topic_configs: TopicConfigCache::new(config.properties.clone()),
-            auto_creation: AutoTopicCreation::new(),
+            auto_creation,
+            share_coordinator,
+            share_persister,
+            dead_letters,
             config,
         }
     }

@@ -1,5 +1,7 @@
 //! Connections to other brokers: where they go, and how this broker authenticates.
 
+pub(crate) mod channel;
+
 use connection::{BrokerIdentity, ConnectionOptions};
 use metadata::image::Image;
 use protocol::{ids::BrokerId, internal::is_node_client_id};

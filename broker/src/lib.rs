@@ -17,6 +17,7 @@ pub mod metrics;
 pub mod partition;
 pub mod replica_manager;
 pub mod replication;
+pub mod share_coordinator;
 pub mod throttle;
 pub mod transaction_coordinator;
 mod voter_tracking;
@@ -336,6 +337,7 @@ impl Broker {
             () = stopped => {}
             () = async { partitions.any_directory_hangs().await; time::sleep(BLOCKED_TASKS_WAIT).await } => {}
         }
+        services.share_coordinator.stop();
         services.transactions.stop();
         services.coordinator.stop();
         self.stop_heartbeats.request();
@@ -436,6 +438,7 @@ async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: 
     let apply_changes = |image: &Image, changes: &MetadataChanges| {
         services.partitions.apply(image, changes);
         report_cordon(&services, image);
+        services.share_coordinator.apply(image, changes);
         services.coordinator.apply(image, changes);
         services.transactions.apply(image, changes);
     };

@@ -43,6 +43,17 @@ pub struct ReplicaTraffic {
     pub failed_fetches: Counter,
 }
 
+/// The counters of the dead letters of share groups.
+#[derive(Debug, Default)]
+pub struct DeadLetterMetrics {
+    /// Records that are committed in a dead-letter topic.
+    pub written: Counter,
+    /// Attempts that failed and are repeated.
+    pub failed_attempts: Counter,
+    /// Records that were archived without their dead letter.
+    pub dropped: Counter,
+}
+
 /// The counters of a leader's questions to transaction coordinators (Kafka's `AddPartitionsToTxnManager`).
 #[derive(Debug, Default)]
 pub struct VerificationMetrics {

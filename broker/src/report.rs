@@ -26,6 +26,7 @@ pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partiti
     let (node_id, image, replicas) = (services.config.node_id, services.metadata.image(), services.partitions.all());
     let counts = PartitionCounts::of(&services.config, &image);
     quotas(out, services)?;
+    share_state(out, services)?;
     topics(out, &replicas)?;
     replica_manager(out, &counts, &image, &replicas)?;
     transactions(out, services, &replicas)?;
@@ -46,6 +47,22 @@ fn quotas(out: &mut MetricWriter<'_>, services: &Services) -> fmt::Result {
     });
     let help = "The time for which a client quota has throttled its clients";
     out.counters("gregor_client_quota_throttle_time_ms_total", help, throttled)
+}
+
+fn share_state(out: &mut MetricWriter<'_>, services: &Services) -> fmt::Result {
+    let (coordinator, letters) = (&services.share_coordinator, services.dead_letters.metrics());
+    let help = "Share partitions whose state this broker stores";
+    out.gauge("gregor_share_coordinator_partitions", help, coordinator.partition_count())?;
+    let help = "Records that the share coordinator has appended";
+    out.counter("kafka_server_share_coordinator_metrics_write_total", help, coordinator.records_written())?;
+    out.counter("gregor_dead_letters_written_total", "Records written to dead-letter topics", letters.written.get())?;
+    let help = "Attempts to write dead letters that failed and are repeated";
+    out.counter("gregor_dead_letter_failed_attempts_total", help, letters.failed_attempts.get())?;
+    out.counter(
+        "gregor_dead_letters_dropped_total",
+        "Records given up without their dead letter",
+        letters.dropped.get(),
+    )
 }
 
 /// A per-topic metric: its name, its help text and the accessor of its [`ReplicaTraffic`] counter.

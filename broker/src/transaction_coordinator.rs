@@ -8,7 +8,6 @@
 //! A producer usually starts its next transaction while the markers of the last one are being written. Kafka returns
 //! `CONCURRENT_TRANSACTIONS`, and the producer backs off. Here the request waits for the markers instead.
 
-mod channel;
 mod completion;
 pub mod markers;
 mod shard;

@@ -56,6 +56,8 @@ const LOAD_BACKOFF: Duration = Duration::from_millis(20);
 const UNREADABLE_BACKOFF: Duration = Duration::from_secs(1);
 /// How long timers are postponed while the partition rejects appends.
 const UNWRITABLE_BACKOFF: Duration = Duration::from_millis(500);
+/// How long pruning waits for the commit of the records that supersede the pruned ones.
+const PRUNE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoff before a read repeats a failed append of deferred records.
 const DEFERRED_BACKOFF_MS: u64 = 500;
 /// The batch size in bytes at which a new batch starts: about the default `max.message.bytes`.
@@ -106,12 +108,12 @@ struct Active<S: CoordinatorShard> {
 }
 
 impl<S: CoordinatorShard> Active<S> {
-    /// Applies a record of the operation that was appended last.
-    fn apply(&mut self, record: &S::Record) {
+    /// Applies a record of the operation that was appended last, from the offset `start`.
+    fn apply(&mut self, start: Offset, record: &S::Record) {
         if let Some(undo) = self.machine.undo(record) {
             self.undo_log.push_back((self.written_end, undo));
         }
-        self.machine.apply(record);
+        self.machine.apply(start, record);
     }
 
     /// Drops the committed part of the undo log.
@@ -238,11 +240,19 @@ impl<S: CoordinatorShard> Shard<S> {
     /// Runs the expired timers. They are postponed while their records cannot be appended, as below
     /// `min.insync.replicas`.
     async fn expire(&self) {
-        if self.write(|machine, clock| ((), machine.expire(&self.context, clock)), |_| Ok(())).is_err() {
+        let timers =
+            |machine: &mut S, clock| (machine.prune(&self.context, clock), machine.expire(&self.context, clock));
+        let Ok((first_needed, barrier)) = self.write(timers, |_| Ok(())) else {
             if self.require_writable(&mut self.state.lock()).is_err() {
                 let _ = self.execute(|machine, clock| (machine.on_timers_postponed(clock), Effects::default()));
             }
-            time::sleep(UNWRITABLE_BACKOFF).await;
+            return time::sleep(UNWRITABLE_BACKOFF).await;
+        };
+        if let Some(before) = first_needed
+            && barrier.committed(time::now() + PRUNE_TIMEOUT).await.is_ok()
+            && let Err(error) = barrier.replica.delete_records_in_epoch(barrier.leader_epoch, before)
+        {
+            tracing::warn!(partition = %self.context.tp, %error, "{} failed to prune its log", S::NAME);
         }
     }
 
@@ -356,7 +366,7 @@ impl<S: CoordinatorShard> Shard<S> {
         // An operation without records does not depend on the deferred ones, which stay queued.
         let appended = if records.is_empty() { Ok(()) } else { appended };
         if runtime::mutated!("applies-after-failed-append", appended.is_ok(), true) {
-            records.iter().for_each(|record| active.apply(record));
+            records.iter().for_each(|record| active.apply(end_before, record));
             active.trim_undo_log(self.context.leader_epoch);
             active.machine.on_applied(self.clock());
         } else {

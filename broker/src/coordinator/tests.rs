@@ -43,7 +43,7 @@ impl CoordinatorShard for Counter {
     }
 
     fn load(counter: &mut Self, _: &BatchHeader, _: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
-        value.into_iter().for_each(|value| counter.apply(&value[0]));
+        value.into_iter().for_each(|value| counter.apply(Offset::ZERO, &value[0]));
         Ok(())
     }
 
@@ -55,7 +55,7 @@ impl CoordinatorShard for Counter {
         (Bytes::from_static(b"key"), Some(Bytes::from(vec![*record])))
     }
 
-    fn apply(&mut self, record: &u8) {
+    fn apply(&mut self, _start: Offset, record: &u8) {
         self.sum += record;
     }
 
@@ -206,7 +206,7 @@ fn records_of_update_are_appended_once_partition_accepts_them() {
         let mut broker = CounterBroker::start().await;
         broker.require_in_sync("2").await;
         broker.shard().update(|counter| {
-            counter.apply(&4);
+            counter.apply(Offset::ZERO, &4);
             vec![4]
         });
         broker.require_in_sync("1").await;

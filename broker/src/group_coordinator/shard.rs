@@ -125,7 +125,7 @@ impl CoordinatorShard for GroupShard {
         });
     }
 
-    fn apply(&mut self, record: &Record) {
+    fn apply(&mut self, _start: Offset, record: &Record) {
         GroupShard::apply(self, record);
     }
 

@@ -39,7 +39,7 @@ async fn add(services: &Services, context: &RequestContext, request: &AddOffsets
     context.authorize(AclOperation::Write, Resource::TransactionalId(id))?;
     context.authorize(AclOperation::Read, Resource::Group(group))?;
     // A producer looks up the group coordinator only after this request, so it may be the first user of any group.
-    services.auto_creation.create_internal(services, context, OFFSETS_TOPIC).await;
+    services.auto_creation.create_internal(OFFSETS_TOPIC, context.deadline).await;
     let partition = {
         let image = services.metadata.image();
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;

@@ -1,13 +1,16 @@
 //! Automatic topic creation when a client requests metadata for a missing topic (`auto.create.topics.enable`), and
-//! when it first needs the internal topic of a coordinator.
+//! when the internal topic of a coordinator or a dead-letter topic is first needed.
 //!
 //! Each topic has at most one CreateTopics request in flight, however many clients request it
 //! (`DefaultAutoTopicCreationManager`).
 
-use super::{Services, context::RequestContext, forward, view::text};
-use crate::{config::ServerConfig, group_coordinator::OFFSETS_TOPIC};
+use super::{context::RequestContext, forward, view::text};
+use crate::{
+    config::ServerConfig, controller_link::ControllerLink, group_coordinator::OFFSETS_TOPIC,
+    metadata_cache::MetadataCache,
+};
 use collections::SortedSet;
-use metadata::config::Properties;
+use metadata::config::{Properties, share::ACCEPTS_DEAD_LETTERS};
 use protocol::{
     error_code::ErrorCode,
     messages::{
@@ -15,13 +18,14 @@ use protocol::{
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
         topic_name,
     },
+    topic_name::SHARE_STATE_TOPIC,
     transaction::TRANSACTION_STATE_TOPIC,
 };
 use runtime::{
     sync::{Lock, LockRank},
     time::{self, Instant},
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// The CreateTopics version sent to the controller.
 const VERSION: i16 = 7;
@@ -30,6 +34,9 @@ const INTERNAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tracks the topics for which this broker has a creation request in flight.
 pub(crate) struct AutoTopicCreation {
+    properties: Arc<Properties>,
+    metadata: MetadataCache,
+    forwarding: Arc<ControllerLink>,
     in_flight: Lock<SortedSet<String>>,
 }
 
@@ -41,45 +48,32 @@ struct InFlightGuard<'a> {
 
 impl AutoTopicCreation {
     /// Creates a manager with no requests in flight.
-    pub(super) fn new() -> Self {
-        Self { in_flight: Lock::new(LockRank::AutoCreation, SortedSet::new()) }
+    pub(super) fn new(properties: Arc<Properties>, metadata: MetadataCache, forwarding: Arc<ControllerLink>) -> Self {
+        Self { properties, metadata, forwarding, in_flight: Lock::new(LockRank::AutoCreation, SortedSet::new()) }
     }
 
     /// Creates the topics with the broker's default partition count and replication factor, and waits until the
     /// metadata has all of them or the deadline passes. Failures are only logged; the caller checks the metadata.
-    pub(super) async fn create(
-        &self,
-        services: &Services,
-        context: &RequestContext,
-        names: Vec<String>,
-        deadline: Instant,
-    ) {
-        self.create_for(services, Some(context), names, deadline).await;
+    pub(super) async fn create(&self, context: &RequestContext, names: Vec<String>, deadline: Instant) {
+        self.create_for(Some(context), names, deadline).await;
     }
 
-    async fn create_for(
-        &self,
-        services: &Services,
-        client: Option<&RequestContext>,
-        names: Vec<String>,
-        deadline: Instant,
-    ) {
+    async fn create_for(&self, client: Option<&RequestContext>, names: Vec<String>, deadline: Instant) {
         let guard = self.reserve(&names);
-        if !guard.names.is_empty() && !request(services, client, &guard.names, deadline).await {
+        if !guard.names.is_empty() && !request(self, client, &guard.names, deadline).await {
             return;
         }
-        let created = services
-            .metadata
-            .wait_until(deadline, |image| names.iter().all(|name| image.topic_by_name(name).is_some()));
+        let created =
+            self.metadata.wait_until(deadline, |image| names.iter().all(|name| image.topic_by_name(name).is_some()));
         created.await;
     }
 
-    /// Like [`Self::create`], for a coordinator's topic, which the client needs no permission to create. Returns at
-    /// once if the topic exists.
-    pub(super) async fn create_internal(&self, services: &Services, context: &RequestContext, name: &str) {
-        if services.metadata.image().topic_by_name(name).is_none() {
-            let deadline = (time::now() + INTERNAL_TIMEOUT).min(context.deadline);
-            self.create_for(services, None, vec![name.to_owned()], deadline).await;
+    /// Like [`Self::create`], in the broker's own name: for a coordinator's topic, or else a dead-letter topic.
+    /// Returns at once if the topic exists.
+    pub(crate) async fn create_internal(&self, name: &str, deadline: Instant) {
+        if self.metadata.image().topic_by_name(name).is_none() {
+            let deadline = (time::now() + INTERNAL_TIMEOUT).min(deadline);
+            Box::pin(self.create_for(None, vec![name.to_owned()], deadline)).await;
         }
     }
 
@@ -101,19 +95,27 @@ impl Drop for InFlightGuard<'_> {
 }
 
 /// Sends CreateTopics to the controller, and returns whether every topic now exists.
-async fn request(services: &Services, client: Option<&RequestContext>, names: &[String], deadline: Instant) -> bool {
+async fn request(
+    owner: &AutoTopicCreation,
+    client: Option<&RequestContext>,
+    names: &[String],
+    deadline: Instant,
+) -> bool {
+    let server_config = ServerConfig::new(&owner.properties);
     let topic = |name: &String| match name.as_str() {
-        OFFSETS_TOPIC => offsets_topic(&services.server_config),
-        TRANSACTION_STATE_TOPIC => transaction_state_topic(&services.config.properties),
+        OFFSETS_TOPIC => offsets_topic(&server_config),
+        TRANSACTION_STATE_TOPIC => transaction_state_topic(&owner.properties),
+        SHARE_STATE_TOPIC => share_state_topic(&owner.properties),
+        name if client.is_none() => dead_letter_topic(name),
         name => CreatableTopic::default()
             .with_name(topic_name(name))
-            .with_num_partitions(services.server_config.num_partitions)
-            .with_replication_factor(services.server_config.default_replication_factor),
+            .with_num_partitions(server_config.num_partitions)
+            .with_replication_factor(server_config.default_replication_factor),
     };
     let timeout = i32::try_from((deadline - time::now()).as_millis()).unwrap_or(i32::MAX);
     let request =
         CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect()).with_timeout_ms(timeout);
-    match forward::to_controller(&services.forwarding, client, VERSION, &request, deadline).await {
+    match forward::to_controller(&owner.forwarding, client, VERSION, &request, deadline).await {
         Ok((response, _)) => {
             let existing = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
             let mut failed = response.topics.iter().filter(|topic| !existing.contains(&topic.error_code));
@@ -157,6 +159,37 @@ fn transaction_state_topic(properties: &Properties) -> CreatableTopic {
             config("min.insync.replicas", properties.int("transaction.state.log.min.isr").to_string()),
             config("unclean.leader.election.enable", "false".to_owned()),
         ])
+}
+
+/// Returns the definition of `__share_group_state` (`ShareCoordinatorService.shareGroupStateTopicConfigs`).
+fn share_state_topic(properties: &Properties) -> CreatableTopic {
+    let replicas = properties.int("share.coordinator.state.topic.replication.factor");
+    CreatableTopic::default()
+        .with_name(topic_name(SHARE_STATE_TOPIC))
+        .with_num_partitions(properties.int("share.coordinator.state.topic.num.partitions"))
+        .with_replication_factor(i16::try_from(replicas).unwrap_or(i16::MAX))
+        .with_configs(vec![
+            config("cleanup.policy", "delete".to_owned()),
+            config("segment.bytes", properties.int("share.coordinator.state.topic.segment.bytes").to_string()),
+            config("compression.type", "producer".to_owned()),
+            config("min.insync.replicas", properties.int("share.coordinator.state.topic.min.isr").to_string()),
+            config("retention.ms", "-1".to_owned()),
+            // Kafka omits this, so that a broker's `log.retention.bytes` can delete snapshots that are still needed.
+            config("retention.bytes", "-1".to_owned()),
+        ])
+}
+
+/// Returns the definition of a dead-letter topic (`ShareGroupDLQStateManager.createTopicBuilder`).
+fn dead_letter_topic(name: &str) -> CreatableTopic {
+    let configs = vec![
+        config(ACCEPTS_DEAD_LETTERS, "true".to_owned()),
+        config("message.timestamp.type", "CreateTime".to_owned()),
+    ];
+    CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_configs(configs)
 }
 
 fn config(name: &str, value: String) -> CreatableTopicConfig {

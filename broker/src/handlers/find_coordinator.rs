@@ -1,4 +1,5 @@
-//! FindCoordinator (10): returns the broker that coordinates a group or a transactional id (batched lookups: KIP-699).
+//! FindCoordinator (10): returns the broker that coordinates a group, a transactional id or a share partition
+//! (batched lookups: KIP-699).
 
 use super::{
     Services,
@@ -7,6 +8,7 @@ use super::{
 };
 use crate::{
     group_coordinator::{OFFSETS_TOPIC, partition_for},
+    share_coordinator::state_partition,
     transaction_coordinator::coordinator_of,
 };
 use metadata::record::Endpoint;
@@ -14,6 +16,8 @@ use protocol::{
     error_code::ErrorCode,
     ids::BrokerId,
     messages::{FindCoordinatorRequest, FindCoordinatorResponse, StrBytes, find_coordinator_response::Coordinator},
+    share::SharePartitionKey,
+    topic_name::SHARE_STATE_TOPIC,
     transaction::TRANSACTION_STATE_TOPIC,
 };
 use requests::authorizer::{AclOperation, Resource};
@@ -21,6 +25,8 @@ use std::{slice::from_ref, sync::Arc};
 
 /// The first version with batched lookups.
 const BATCHING_SINCE: i16 = 4;
+/// The first version with share partitions.
+const SHARE_SINCE: i16 = 6;
 /// The key type of groups.
 const GROUP: i8 = 0;
 /// The key type of transactional ids.
@@ -30,8 +36,7 @@ const SHARE: i8 = 2;
 
 /// Responds from the cached metadata. The first authorized lookup of each type creates the coordinator's topic and
 /// waits for it (`KafkaApis.getCoordinator`). Returns `COORDINATOR_NOT_AVAILABLE` while the key's partition has no
-/// leader that is reachable on this listener. Share groups get `UNSUPPORTED_VERSION`, on which clients do not retry,
-/// because that coordinator is not implemented.
+/// leader that is reachable on this listener.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -41,6 +46,7 @@ pub(super) fn handle(
     let topic = match request.key_type {
         GROUP => Some(OFFSETS_TOPIC),
         TRANSACTION => Some(TRANSACTION_STATE_TOPIC),
+        SHARE => Some(SHARE_STATE_TOPIC),
         _ => None,
     };
     let may_describe = |key: &StrBytes| authorize(context, request.key_type, key.as_str()).is_ok();
@@ -52,7 +58,7 @@ pub(super) fn handle(
     };
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
-        services.auto_creation.create_internal(&services, &context, missing).await;
+        services.auto_creation.create_internal(missing, context.deadline).await;
         respond(&services, &context, &request)
     }))
 }
@@ -79,10 +85,16 @@ fn respond(services: &Services, context: &RequestContext, request: &FindCoordina
     context.respond(&response)
 }
 
+/// Checks that the sender may look up a key, and that the key is valid.
 fn authorize(context: &RequestContext, key_type: i8, key: &str) -> Result<(), ErrorCode> {
     match key_type {
         GROUP => context.authorize(AclOperation::Describe, Resource::Group(key)),
         TRANSACTION => context.authorize(AclOperation::Describe, Resource::TransactionalId(key)),
+        SHARE if context.api_version < SHARE_SINCE => Err(ErrorCode::InvalidRequest),
+        SHARE => {
+            context.authorize(AclOperation::ClusterAction, Resource::Cluster)?;
+            SharePartitionKey::parse(key).map(drop).ok_or(ErrorCode::InvalidRequest)
+        }
         _ => context.authorize(AclOperation::ClusterAction, Resource::Cluster),
     }
 }
@@ -94,7 +106,8 @@ fn find<'a>(view: ClusterView<'a>, key_type: i8, key: &str) -> Result<(BrokerId,
             .topic_by_name(OFFSETS_TOPIC)
             .and_then(|topic| topic.partition(partition_for(key, topic.partition_count()))?.leader),
         TRANSACTION => coordinator_of(view.image, key),
-        SHARE => return Err(ErrorCode::UnsupportedVersion),
+        SHARE => SharePartitionKey::parse(key)
+            .and_then(|key| view.image.partition(state_partition(view.image, &key)?)?.leader),
         _ => return Err(ErrorCode::InvalidRequest),
     };
     let leader = leader.filter(|leader| view.is_alive(*leader)).ok_or(ErrorCode::CoordinatorNotAvailable)?;

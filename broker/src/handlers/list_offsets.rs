@@ -80,8 +80,11 @@ async fn respond(services: Arc<Services>, context: RequestContext, request: List
     let mut response = ListOffsetsResponse::default();
     for topic in &request.topics {
         let name = TopicRef::Name(topic.name.as_str());
-        let authorized =
-            if follower { name.find(&image) } else { name.find_authorized(&context, AclOperation::Describe, &image) };
+        let authorized = if context.is_from_broker() {
+            name.find(&image)
+        } else {
+            name.find_authorized(&context, AclOperation::Describe, &image)
+        };
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in super::distinct(topic.partitions.iter().collect(), |partition| partition.partition_index) {
             let found = if counts[&(topic.name.as_str(), partition.partition_index)] > 1 {

@@ -24,7 +24,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     let (services, context, missing) = (services.clone(), context.clone(), current.missing);
     HandlerResult::Waiting(Box::pin(async move {
         let deadline = (runtime::time::now() + CREATION_TIMEOUT).min(context.deadline);
-        services.auto_creation.create(&services, &context, missing, deadline).await;
+        services.auto_creation.create(&context, missing, deadline).await;
         respond(&context, lookup(&services, &context, &request))
     }))
 }

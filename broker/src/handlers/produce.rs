@@ -11,6 +11,7 @@ mod transactional;
 mod validation;
 
 pub(super) use validation::ValidationSlots;
+pub(crate) use validation::validate_own_batch;
 
 use super::{
     Services,
@@ -29,7 +30,7 @@ use crate::partition::{
 use crate::transaction_coordinator::verification::VerificationError;
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, future::join_all};
-use metadata::image::Image;
+use metadata::{config::share::accepts_dead_letters, image::Image};
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition},
@@ -154,7 +155,14 @@ fn extract_batches(context: &RequestContext, image: &Image, request: ProduceRequ
     let authorized = transactional_id.map_or(Ok(()), |id| context.authorize(AclOperation::Write, id));
     let topics = request.topic_data.into_iter().map(|topic| {
         let requested = topic_ref(&topic, context.api_version);
-        let found = authorized.and_then(|()| requested.find_authorized(context, AclOperation::Write, image));
+        let found = authorized.and_then(|()| {
+            if !context.is_from_broker() {
+                return requested.find_authorized(context, AclOperation::Write, image);
+            }
+            // A broker produces only dead letters, for which the topic's configuration is the permission.
+            let topic = requested.find(image)?;
+            accepts_dead_letters(image, &topic.name).then_some(topic).ok_or(ErrorCode::TopicAuthorizationFailed)
+        });
         let (name, topic_id, topic_error) = match found {
             // Kafka makes an exception for the client id `__admin_client`, which any client can claim.
             Ok(topic) if is_internal(&topic.name) => {

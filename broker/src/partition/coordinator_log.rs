@@ -5,7 +5,7 @@
 use super::appending::{AckError, Acks, AppendError, LogAppendResult, NOT_TRANSACTIONAL};
 use super::fetching::FetchError;
 use super::purgatory::DelayedProduce;
-use super::rejection::{AppendRejection, FetchRejection};
+use super::rejection::{AppendRejection, DeleteRecordsError, FetchRejection};
 use super::{Partition, Replica};
 use protocol::ids::{LeaderEpoch, Offset};
 use protocol::record_batch::BatchHeader;
@@ -81,6 +81,20 @@ impl Partition {
                 Err(error.into())
             }
         }
+    }
+
+    /// Advances the log start offset to `before`. Does nothing after `leader_epoch`, because the next shard may be
+    /// replaying those records.
+    ///
+    /// # Errors
+    /// See [`DeleteRecordsError`].
+    pub fn delete_records_in_epoch(&self, leader_epoch: LeaderEpoch, before: Offset) -> Result<(), DeleteRecordsError> {
+        let mut replica = self.replica.lock();
+        if is_leader_in(&replica, leader_epoch) && before > replica.state.log_start_offset() {
+            runtime::reachable!("coordinator prunes its log");
+            self.delete_locked(&mut replica, Some(before))?;
+        }
+        Ok(())
     }
 
     /// Reports the error of a read that ran without the lock. Returns false and ignores the error if the log has since

@@ -3,10 +3,11 @@
 //! [`storage`] decides which segments have expired. Driven by the DeleteRecords handler and by `partitions`, which
 //! checkpoints the log start offset between the two steps.
 
-use super::Partition;
 use super::rejection::DeleteRecordsError;
 use super::state::ReplicaRole;
-use protocol::ids::Offset;
+use super::{Partition, Replica};
+use protocol::{ids::Offset, topic_name::SHARE_STATE_TOPIC};
+use runtime::sync::LockGuard;
 use runtime::time::{self, Instant};
 use std::sync::Arc;
 use storage::DeletedFiles;
@@ -66,18 +67,26 @@ impl Partition {
         self: &Arc<Self>,
         before: Option<Offset>,
     ) -> Result<DelayedDeleteRecords, DeleteRecordsError> {
-        let mut replica = self.replica.lock();
+        let before = self.delete_locked(&mut self.replica.lock(), before)?;
+        Ok(DelayedDeleteRecords { partition: self.clone(), before })
+    }
+
+    pub(super) fn delete_locked(
+        &self,
+        replica: &mut LockGuard<'_, Replica>,
+        before: Option<Offset>,
+    ) -> Result<Offset, DeleteRecordsError> {
         let before = replica.state.check_deletion(before)?;
         if !replica.log.config().deletes {
             return Err(DeleteRecordsError::Compacted);
         }
         if let Err(error) = replica.log.set_log_start_offset(before) {
-            self.fail(&mut replica, &error);
+            self.fail(replica, &error);
             return Err(DeleteRecordsError::Offline);
         }
         let start = replica.log.log_start_offset();
         replica.state.on_log_start(start);
-        Ok(DelayedDeleteRecords { partition: self.clone(), before })
+        Ok(before)
     }
 
     /// Advances the log start offset past the segments that exceed retention, and expires idle producers
@@ -109,11 +118,16 @@ impl Partition {
     /// Makes the producer state at the log start offset durable. Returns the base offset of the last segment whose snapshot
     /// that includes, or `None` if it failed: the log start offset must then not be checkpointed, and no segment deleted.
     pub async fn sync_before_deletion(&self) -> Option<Offset> {
-        let (synced, last_roll, directory) = {
+        let (flushed, synced, last_roll, directory) = {
             let log = &self.replica.lock().log;
-            (log.sync_before_deletion(), log.active_base_offset(), self.directory())
+            // A power loss must not take the snapshots that replace the pruned ones, or old state would vanish with them.
+            let flushed = (self.topic()[..] == *SHARE_STATE_TOPIC).then(|| log.flush());
+            (flushed, log.sync_before_deletion(), log.active_base_offset(), self.directory())
         };
-        let synced = synced.await;
+        let synced = match flushed {
+            Some(flushed) => flushed.await.and(synced.await),
+            None => synced.await,
+        };
         let mut replica = self.replica.lock();
         match synced {
             _ if directory != self.directory() => None,

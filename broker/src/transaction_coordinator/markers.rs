@@ -9,11 +9,12 @@ mod writer;
 
 pub use writer::MarkerWriter;
 
-use super::channel::{BatchedCall, BrokerChannel};
+use crate::inter_broker::channel::{BatchedCall, BrokerChannel, CallResults};
 use crate::{
     inter_broker::InterBrokerClient, metadata_cache::MetadataCache, partition::transactions::TransactionMarker,
 };
 use collections::SortedMap;
+use connection::Connection;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use metadata::image::Image;
 use protocol::{
@@ -21,7 +22,7 @@ use protocol::{
     ids::{BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition},
     internal::{with_decision, with_leader_epochs},
     messages::{
-        WriteTxnMarkersRequest, WriteTxnMarkersResponse, topic_name,
+        WriteTxnMarkersRequest, topic_name,
         write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
         write_txn_markers_response::WritableTxnMarkerResult,
     },
@@ -304,7 +305,6 @@ fn to_wire(marker: &TransactionMarker, partitions: &[Addressee]) -> WritableTxnM
 }
 
 impl BatchedCall for WritableTxnMarker {
-    type Request = WriteTxnMarkersRequest;
     type Key = ProducerId;
     type Result = WritableTxnMarkerResult;
 
@@ -316,11 +316,8 @@ impl BatchedCall for WritableTxnMarker {
         self.topics.iter().map(|topic| topic.partition_indexes.len()).sum()
     }
 
-    fn request(markers: Vec<Self>) -> WriteTxnMarkersRequest {
-        WriteTxnMarkersRequest::default().with_markers(markers)
-    }
-
-    fn results(response: WriteTxnMarkersResponse) -> impl Iterator<Item = (ProducerId, WritableTxnMarkerResult)> {
-        response.markers.into_iter().map(|result| (result.producer_id.into(), result))
+    async fn send(connection: &Connection, markers: Vec<Self>) -> CallResults<Self> {
+        let response = connection.call(&WriteTxnMarkersRequest::default().with_markers(markers)).await?;
+        Ok(response.markers.into_iter().map(|result| (result.producer_id.into(), result)).collect())
     }
 }

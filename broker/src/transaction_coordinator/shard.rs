@@ -112,7 +112,7 @@ impl CoordinatorShard for HostedTransactions {
         Some(TransactionRecord { id: record.id.clone(), metadata: self.transactions.get(&record.id).cloned() })
     }
 
-    fn apply(&mut self, record: &TransactionRecord) {
+    fn apply(&mut self, _start: Offset, record: &TransactionRecord) {
         self.transactions.apply(record, monotonic_now());
         let id = &record.id;
         match record.metadata.as_ref().filter(|metadata| metadata.state.prepared().is_some()) {

@@ -8,11 +8,8 @@ mod errors;
 
 pub use errors::{SupportedOperation, VerificationError};
 
-use super::{
-    TransactionCoordinator,
-    channel::{BatchedCall, BrokerChannel},
-    partition_for,
-};
+use super::{TransactionCoordinator, partition_for};
+use crate::inter_broker::channel::{BatchedCall, BrokerChannel, CallResults};
 use crate::{
     config::BrokerConfig,
     inter_broker::InterBrokerClient,
@@ -21,6 +18,7 @@ use crate::{
     partition::{Partition, rejection::AppendRejection, transactions::VerificationGuard},
 };
 use collections::{SortedMap, SortedSet};
+use connection::Connection;
 use metadata::{
     config::{
         Properties,
@@ -33,7 +31,7 @@ use protocol::{
     ids::{BrokerId, CoordinatorEpoch, PartitionIndex, TopicId},
     internal::with_verified_topic_id,
     messages::{
-        AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, StrBytes, TransactionalId,
+        AddPartitionsToTxnRequest, StrBytes, TransactionalId,
         add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
         add_partitions_to_txn_response::AddPartitionsToTxnResult,
         topic_name,
@@ -270,7 +268,6 @@ fn to_wire(transaction: ClientTransaction<'_>, replicas: &[&Partition]) -> AddPa
 }
 
 impl BatchedCall for AddPartitionsToTxnTransaction {
-    type Request = AddPartitionsToTxnRequest;
     type Key = TransactionalId;
     type Result = AddPartitionsToTxnResult;
 
@@ -282,11 +279,12 @@ impl BatchedCall for AddPartitionsToTxnTransaction {
         self.topics.iter().map(|topic| topic.partitions.len()).sum()
     }
 
-    fn request(transactions: Vec<Self>) -> AddPartitionsToTxnRequest {
-        AddPartitionsToTxnRequest::default().with_transactions(transactions)
-    }
-
-    fn results(response: AddPartitionsToTxnResponse) -> impl Iterator<Item = (TransactionalId, Self::Result)> {
-        response.results_by_transaction.into_iter().map(|result| (result.transactional_id.clone(), result))
+    async fn send(connection: &Connection, transactions: Vec<Self>) -> CallResults<Self> {
+        let response = connection.call(&AddPartitionsToTxnRequest::default().with_transactions(transactions)).await?;
+        Ok(response
+            .results_by_transaction
+            .into_iter()
+            .map(|result| (result.transactional_id.clone(), result))
+            .collect())
     }
 }

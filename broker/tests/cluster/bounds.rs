@@ -60,6 +60,9 @@ const CONFIGS: &[(&str, &str)] = &[
     ("transaction.state.log.num.partitions", "1"),
     ("transaction.state.log.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("offset.metadata.max.bytes", "32767"),
     // Automatic topic creation fails, and could log each name.

@@ -286,7 +286,7 @@ fn invalid_group_requests_return_matching_error_codes() {
         assert_eq!(join_error(join("g", "").with_protocols(vec![])).await, ErrorCode::InconsistentGroupProtocol);
         let share = FindCoordinatorRequest::default().with_key_type(2).with_coordinator_keys(vec![text("s")]);
         let response = connection.call(&share).await.unwrap();
-        assert_eq!(ErrorCode::from_wire(response.coordinators[0].error_code), ErrorCode::UnsupportedVersion);
+        assert_eq!(ErrorCode::from_wire(response.coordinators[0].error_code), ErrorCode::InvalidRequest);
     });
 }
 

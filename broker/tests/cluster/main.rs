@@ -23,6 +23,7 @@ mod quotas;
 mod read_replicas;
 mod responses;
 mod restarts;
+mod share_coordinator;
 mod support;
 mod transaction_coordinator;
 mod transactions;

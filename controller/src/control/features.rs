@@ -171,7 +171,7 @@ mod tests {
     use super::*;
     use crate::control::fixture::Fixture;
     use crate::control::operations::{Bootstrap, UpdateFeatures};
-    use metadata::image::METADATA_VERSION_RANGE;
+    use metadata::image::{METADATA_VERSION_RANGE, SHARE_VERSION};
     use protocol::messages::StrBytes;
     use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 
@@ -235,7 +235,7 @@ mod tests {
             (METADATA_VERSION, METADATA_VERSION_RANGE.max - 1, SAFE_DOWNGRADE),
             (METADATA_VERSION, -1, UPGRADE),
             (METADATA_VERSION, METADATA_VERSION_RANGE.max, 0),
-            ("share.version", 1, UPGRADE),
+            ("streams.version", 1, UPGRADE),
             ("group.version", 0, SAFE_DOWNGRADE),
         ];
         let all: Vec<String> = cases
@@ -251,7 +251,7 @@ mod tests {
         Invalid update version 32 for feature metadata.version. Refusing to perform the requested downgrade because it might delete metadata information.
         Invalid update version -1 for feature metadata.version. A feature version cannot be less than 0.
         Invalid update version 33 for feature metadata.version. The controller does not support the given upgrade type.
-        Invalid update version 1 for feature share.version. The controller does not support this feature.
+        Invalid update version 1 for feature streams.version. The controller does not support this feature.
         Invalid update version 0 for feature group.version. The controller only supports versions 1-1
         ");
         assert!(fixture.records.is_empty());
@@ -277,7 +277,7 @@ mod tests {
     fn update_features_fails_when_registered_broker_lacks_feature() {
         let mut fixture = Fixture::with_brokers(&[("gregor.transaction.version.initial", "0")], 1);
         let mut older = fixture.registration(2, 1, None);
-        older.features.retain(|feature| feature.name.as_str() == METADATA_VERSION);
+        older.features.retain(|feature| feature.name.as_str() != TRANSACTION_VERSION);
         fixture.decide(older);
         let (_, why, _) = update_features(&mut fixture, 2, &[(TRANSACTION_VERSION, 1, UPGRADE)]);
         assert!(why.ends_with("Broker 2 does not support this feature."), "{why}");
@@ -303,8 +303,12 @@ mod tests {
         let mut fixture = Fixture::new(&[]);
         let level = |name: &str, level| Record::FeatureLevel { name: name.to_owned(), level };
         fixture.image = metadata::image::Image::default();
-        fixture.control.bootstrap_records =
-            vec![level(KRAFT_VERSION, 1), level(METADATA_VERSION, 30), level(TRANSACTION_VERSION, 0)];
+        fixture.control.bootstrap_records = vec![
+            level(KRAFT_VERSION, 1),
+            level(METADATA_VERSION, 30),
+            level(TRANSACTION_VERSION, 0),
+            level(SHARE_VERSION, 0),
+        ];
         fixture.decide(Bootstrap);
         assert_eq!(fixture.image.features.iter().collect::<Vec<_>>(), [(KRAFT_VERSION, 1), (METADATA_VERSION, 30)]);
     }
@@ -324,7 +328,7 @@ mod tests {
     fn update_features_accepts_current_level_with_downgrade_type() {
         let same = [
             (METADATA_VERSION, METADATA_VERSION_RANGE.max, SAFE_DOWNGRADE),
-            ("share.version", 0, SAFE_DOWNGRADE),
+            ("streams.version", 0, SAFE_DOWNGRADE),
             ("group.version", 1, UPGRADE),
         ];
         assert_eq!(update_features(&mut Fixture::with_brokers(&[], 1), 2, &same).0, ErrorCode::None);

@@ -149,6 +149,8 @@ pub const SINGLE_REPLICA_DEFAULTS: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
     ("transaction.state.log.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
 ];
 
 /// The further defaults of Bitnami's image (`kafka-env.sh`). Kafka's own would admit a client without a certificate.

@@ -15,6 +15,7 @@ pub mod group;
 pub mod keys;
 pub mod limits;
 mod properties;
+pub mod share;
 pub mod topic;
 pub mod values;
 

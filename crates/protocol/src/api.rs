@@ -167,7 +167,7 @@ const ADMIN: &[Plane] = &[Plane::Client, Plane::Controller];
 const EVERYWHERE: &[Plane] = &[Plane::Client, Plane::InterBroker, Plane::Controller];
 
 api_table! {
-    PRODUCE = 0 ProduceRequest 3..=13 (advertised 0) CLIENT, broker produce;
+    PRODUCE = 0 ProduceRequest 3..=13 (advertised 0) BROKERS, broker produce;
     FETCH = 1 FetchRequest 4..=18 BROKERS, broker fetch;
     LIST_OFFSETS = 2 ListOffsetsRequest 1..=11 BROKERS, broker list_offsets;
     METADATA = 3 MetadataRequest 0..=13 CLIENT, broker metadata;
@@ -237,6 +237,11 @@ api_table! {
     DESCRIBE_TOPIC_PARTITIONS = 75 DescribeTopicPartitionsRequest 0..=0 CLIENT, broker describe_topic_partitions;
     ADD_RAFT_VOTER = 80 AddRaftVoterRequest 0..=1 ADMIN, quorum add_raft_voter;
     REMOVE_RAFT_VOTER = 81 RemoveRaftVoterRequest 0..=0 ADMIN, quorum remove_raft_voter;
+    INITIALIZE_SHARE_GROUP_STATE = 83 InitializeShareGroupStateRequest 0..=0 BROKERS, broker share_state;
+    READ_SHARE_GROUP_STATE = 84 ReadShareGroupStateRequest 0..=0 BROKERS, broker share_state;
+    WRITE_SHARE_GROUP_STATE = 85 WriteShareGroupStateRequest 0..=1 BROKERS, broker share_state;
+    DELETE_SHARE_GROUP_STATE = 86 DeleteShareGroupStateRequest 0..=0 BROKERS, broker share_state;
+    READ_SHARE_GROUP_STATE_SUMMARY = 87 ReadShareGroupStateSummaryRequest 0..=1 BROKERS, broker share_state;
     UNREGISTER_CONTROLLER = 94 UnregisterControllerRequest 0..=0 ADMIN, quorum unregister_controller;
     RAFT = 20000 RaftRequest 0..=0 CONTROLLER, controller raft;
     METADATA_FETCH = 20001 MetadataFetchRequest 0..=0 CONTROLLER, controller metadata_fetch;

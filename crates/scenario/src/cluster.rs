@@ -28,7 +28,7 @@ const ELECTION_TIMEOUT: &str = "controller.quorum.election.timeout.ms";
 const ELECTION_DELAYS: u64 = 5;
 
 /// The server properties of [`Defaults::Short`], some of which are below Kafka's limits.
-const SHORT: [(&str, &str); 15] = [
+const SHORT: [(&str, &str); 20] = [
     ("gregor.config.limits", "relaxed"),
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),
@@ -39,10 +39,15 @@ const SHORT: [(&str, &str); 15] = [
     ("group.consumer.heartbeat.interval.ms", "700"),
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
+    ("share.coordinator.state.topic.num.partitions", "2"),
     // With small segments, log compaction starts early in a run.
     ("log.segment.bytes", "65536"),
     ("offsets.topic.segment.bytes", "4096"),
     ("transaction.state.log.segment.bytes", "4096"),
+    ("share.coordinator.state.topic.segment.bytes", "65536"),
+    ("share.coordinator.state.topic.prune.interval.ms", "2000"),
+    ("share.coordinator.cold.partition.snapshot.interval.ms", "4000"),
+    ("share.coordinator.snapshot.update.records.per.snapshot", "20"),
     ("log.cleaner.backoff.ms", "700"),
     ("log.cleaner.min.cleanable.ratio", "0.1"),
 ];
@@ -214,12 +219,16 @@ impl ClusterSpec {
             Defaults::Kafka => differences::kafka_properties().map(|(name, value)| (name, value.to_owned())).collect(),
             Defaults::Short => SHORT.map(|(name, value)| (name, value.to_owned())).into(),
         };
+        // Only a bound, which lets a test choose the shortest locks that Kafka has.
+        properties.push(("group.share.min.record.lock.duration.ms", "1000".to_owned()));
         // As in the server.properties that Kafka ships, the internal topics of a small cluster have fewer replicas.
         if self.brokers < 3 {
             properties.extend([
                 ("offsets.topic.replication.factor", self.brokers.to_string()),
                 ("transaction.state.log.replication.factor", self.brokers.to_string()),
                 ("transaction.state.log.min.isr", "1".to_owned()),
+                ("share.coordinator.state.topic.replication.factor", self.brokers.to_string()),
+                ("share.coordinator.state.topic.min.isr", "1".to_owned()),
             ]);
         }
         properties

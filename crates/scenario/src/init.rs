@@ -22,8 +22,12 @@ const PARTITIONS_MAX: usize = 12;
 const NAMES_MAX: usize = 8;
 
 /// The server properties that cannot exceed the number of brokers.
-const REPLICA_COUNTS: [&str; 3] =
-    ["default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
+const REPLICA_COUNTS: [&str; 4] = [
+    "default.replication.factor",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "share.coordinator.state.topic.replication.factor",
+];
 
 /// A topic of a running cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -22,7 +22,7 @@ use std::{
 };
 
 /// The properties with which a real service waits seconds, not a minute, for a rebalance or a failover.
-const SHORT_WAITS: [(&str, &str); 10] = [
+const SHORT_WAITS: [(&str, &str); 11] = [
     ("gregor.config.limits", "relaxed"),
     ("broker.heartbeat.interval.ms", "400"),
     ("broker.session.timeout.ms", "2000"),
@@ -31,6 +31,7 @@ const SHORT_WAITS: [(&str, &str); 10] = [
     ("group.consumer.heartbeat.interval.ms", "500"),
     ("offsets.topic.num.partitions", "3"),
     ("transaction.state.log.num.partitions", "3"),
+    ("share.coordinator.state.topic.num.partitions", "3"),
     // As in production, so that acks=all means two copies.
     ("min.insync.replicas", "2"),
     // Also for the topics that the service creates, or it would stall with a single broker.

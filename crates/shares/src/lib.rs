@@ -2,3 +2,8 @@
 //! record to one of them for a limited time. The membership of such a group is in the crate `groups`.
 //!
 //! This crate does no I/O. Requests and the time go in; records, writes and responses come out.
+
+pub mod record;
+pub mod shard;
+pub mod state;
+pub mod state_requests;

@@ -140,6 +140,22 @@ impl<'a> BatchValidator<'a> {
     }
 }
 
+/// Like [`BatchValidator::validate`], for an uncompressed batch that this broker has built.
+///
+/// # Errors
+/// The code that a producer would get.
+pub(crate) async fn validate_own_batch(
+    mut records: Bytes,
+    config: Arc<TopicConfig>,
+) -> Result<(Bytes, BatchHeader), ErrorCode> {
+    let validation = task::blocking(move || {
+        let header =
+            validate(&mut records, &config, super::TOPIC_IDS_SINCE, &mut 0).map_err(|error| error.error_code())?;
+        Ok((records, header))
+    });
+    validation.await.unwrap_or(Err(ErrorCode::UnknownServerError))
+}
+
 fn validate(
     records: &mut Bytes,
     config: &TopicConfig,

@@ -3,7 +3,7 @@
 use super::Operation;
 use crate::control::{ControllerState, MetadataDraft, alter_configs, brokers, features, partitions};
 use metadata::{
-    image::{KRAFT_VERSION, METADATA_VERSION, supported_metadata_versions},
+    image::{KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX, supported_metadata_versions},
     record::Record,
 };
 use protocol::{
@@ -38,7 +38,9 @@ impl Operation for Bootstrap {
         }
         features::record_term(draft, control.term_id);
         let initial = i16::try_from(draft.properties().int("gregor.transaction.version.initial")).ok();
-        for (name, default) in [(TRANSACTION_VERSION, initial), (KRAFT_VERSION, None)] {
+        for (name, default) in
+            [(TRANSACTION_VERSION, initial), (KRAFT_VERSION, None), (SHARE_VERSION, Some(SHARE_VERSION_MAX))]
+        {
             if is_new_cluster && let Some(level @ 1..) = formatted(name).or(default) {
                 draft.push(Record::FeatureLevel { name: name.to_owned(), level });
             }

@@ -19,7 +19,7 @@ use protocol::ids::{BrokerId, PartitionIndex};
 use protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
-use protocol::topic_name::OFFSETS_TOPIC;
+use protocol::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
 
 /// Handles CreatePartitions.
@@ -109,14 +109,15 @@ fn expand_one(
 fn check_count(topic: &TopicImage, count: i32) -> Result<usize, ApiError> {
     let existing = topic.partition_count();
     let wanted = usize::try_from(count).unwrap_or(0);
-    // Kafka allows this, but most groups then map to a partition that does not hold their offsets.
-    if wanted > existing && &*topic.name == OFFSETS_TOPIC {
-        let reason = format!("Cannot add partitions to {OFFSETS_TOPIC}: groups would lose their committed offsets.");
-        return Err((ErrorCode::InvalidPartitions, reason));
-    }
-    if wanted > existing && &*topic.name == TRANSACTION_STATE_TOPIC {
-        let reason = format!("Cannot add partitions to {TRANSACTION_STATE_TOPIC}: producers would not be fenced.");
-        return Err((ErrorCode::InvalidPartitions, reason));
+    // Kafka allows this, but most keys then map to a partition that does not hold their state.
+    let harm = match &*topic.name {
+        OFFSETS_TOPIC => Some("groups would lose their committed offsets"),
+        TRANSACTION_STATE_TOPIC => Some("producers would not be fenced"),
+        SHARE_STATE_TOPIC => Some("share groups would lose their acknowledgements"),
+        _ => None,
+    };
+    if let Some(harm) = harm.filter(|_| wanted > existing) {
+        return Err((ErrorCode::InvalidPartitions, format!("Cannot add partitions to {}: {harm}.", topic.name)));
     }
     if wanted > existing {
         return Ok(wanted - existing);
@@ -277,7 +278,7 @@ mod tests {
 
     #[test]
     fn create_partitions_rejects_increase_of_coordinator_topics() {
-        for topic in [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC] {
+        for topic in [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC] {
             let mut fixture = Fixture::with_brokers(&[], 1);
             fixture.topic(topic, &[&[1]], &[]);
             for (count, reason) in [(2, "Cannot add partitions"), (1, "Topic already has 1")] {

@@ -15,7 +15,7 @@ use metadata::{
     image::Image,
     record::{ConfigResource, LeaderRecoveryState, Record},
 };
-use protocol::topic_name::OFFSETS_TOPIC;
+use protocol::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use protocol::{
     ids::{BrokerId, LeaderEpoch, MetadataOffset, Offset, TopicPartition},
     transaction::TRANSACTION_STATE_TOPIC,
@@ -386,7 +386,9 @@ impl Ledger {
 
     /// Returns whether a partition stores the state of a coordinator.
     pub fn has_coordinator(&self, tp: TopicPartition) -> bool {
-        self.image.topic(tp.topic_id).is_some_and(|it| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&&*it.name))
+        self.image
+            .topic(tp.topic_id)
+            .is_some_and(|it| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&&*it.name))
     }
 
     /// Returns when a replica last became a leader or a follower, stopped, or loaded its coordinator.

@@ -81,7 +81,11 @@ fn set_defaults(
         ("transaction.state.log.num.partitions", "3"),
         ("transaction.state.log.replication.factor", "1"),
         ("transaction.state.log.min.isr", "1"),
+        ("share.coordinator.state.topic.num.partitions", "3"),
+        ("share.coordinator.state.topic.replication.factor", "1"),
+        ("share.coordinator.state.topic.min.isr", "1"),
         ("group.initial.rebalance.delay.ms", "0"),
+        ("group.share.min.record.lock.duration.ms", "1000"),
     ] {
         properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
     }

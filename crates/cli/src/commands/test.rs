@@ -21,10 +21,11 @@ use std::{
 use supervisor::{ClusterPlan, ExternalListener, LISTEN_VARIABLE, PortChoice, Supervisor, TemporaryCluster};
 
 /// Tests create their topics as they go, and small internal topics make the first group and transaction quick.
-const PROPERTIES: [(&str, &str); 3] = [
+const PROPERTIES: [(&str, &str); 4] = [
     ("auto.create.topics.enable", "true"),
     ("offsets.topic.num.partitions", "3"),
     ("transaction.state.log.num.partitions", "3"),
+    ("share.coordinator.state.topic.num.partitions", "3"),
 ];
 
 /// How long a command has to end by itself after Ctrl-C.

@@ -13,8 +13,11 @@ use protocol::security::RELOADABLE_KEYS;
 const OTHER_DYNAMIC_KEYS: &[&str] = &[
     "background.threads",
     "cordoned.log.dirs",
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.topic.name.prefix",
     "follower.replication.throttled.rate",
     "gregor.producer.ids.max",
+    "group.share.assignment.interval.ms",
     "leader.replication.throttled.rate",
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",

@@ -2,10 +2,9 @@
 
 use super::Properties;
 use super::keys::{ConfigScope, GROUP_LIMITS};
+use super::share::{self, AUTO_OFFSET_RESET, DEAD_LETTER_TOPIC, ShareOffsetReset};
 use super::values::{ConfigError, lookup_key, parse_long};
 use collections::SortedMap;
-
-const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
 
 /// Validates the complete configuration of a group against the limits in a node's static configuration
 /// (`GroupConfig.validate`).
@@ -19,16 +18,18 @@ pub fn validate(configs: &SortedMap<String, String>, properties: &Properties) ->
         check_auto_offset_reset(value)?;
     }
     let overridden = |name: &str| configs.get(name).and_then(|value| parse_long(value));
-    for &(name, min, max) in GROUP_LIMITS {
+    let of_shares = share::BOUNDED.map(|[name, _, min, max]| (name, Some(min), max));
+    for &(name, min, max) in GROUP_LIMITS.iter().chain(&of_shares) {
         let Some(value) = overridden(name) else { continue };
-        if let Some(min) = min
-            && value < properties.long(min)
-        {
-            return Err(ConfigError::Conflict(format!("{name} must be greater than or equal to {min}")));
-        }
-        if value > properties.long(max) {
-            return Err(ConfigError::Conflict(format!("{name} must be less than or equal to {max}")));
-        }
+        let bounds = match (min.map(|min| properties.long(min)), properties.long(max)) {
+            (Some(min), max) if !(min..=max).contains(&value) => format!("in the range {min} to {max} inclusive."),
+            (None, max) if value > max => format!("less than or equal to {max}"),
+            _ => continue,
+        };
+        return Err(ConfigError::Conflict(format!("{name} must be {bounds}")));
+    }
+    if configs.get(DEAD_LETTER_TOPIC).is_some_and(|topic| topic.trim().starts_with("__")) {
+        return Err(ConfigError::Conflict(format!("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'")));
     }
     let effective = |name: &str| overridden(name).unwrap_or_else(|| properties.long(&format!("group.{name}")));
     for protocol in ["consumer", "share", "streams"] {
@@ -44,8 +45,7 @@ pub fn validate(configs: &SortedMap<String, String>, properties: &Properties) ->
 
 /// Validates `share.auto.offset.reset` (`ShareGroupAutoOffsetResetStrategy.Validator`).
 fn check_auto_offset_reset(value: &str) -> Result<(), ConfigError> {
-    let strategy = value.trim();
-    if matches!(strategy, "earliest" | "latest") || strategy.strip_prefix("by_duration:").is_some_and(is_duration) {
+    if ShareOffsetReset::parse(value).is_some() {
         return Ok(());
     }
     let reason = format!(
@@ -53,11 +53,6 @@ fn check_auto_offset_reset(value: &str) -> Result<(), ConfigError> {
          the format 'by_duration:<PnDTnHnMn.nS>'."
     );
     Err(ConfigError::Invalid { key: AUTO_OFFSET_RESET.to_owned(), value: value.to_owned(), reason })
-}
-
-/// Returns whether the text is an ISO 8601 duration that is not negative.
-fn is_duration(text: &str) -> bool {
-    super::duration::parse_iso8601(text).is_some_and(|duration| !duration.is_negative())
 }
 
 #[cfg(test)]
@@ -82,11 +77,11 @@ mod tests {
         let (name, defaults) = ("consumer.session.timeout.ms", Properties::new());
         assert_eq!(
             error(&defaults, name, "44999"),
-            "consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms"
+            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."
         );
         assert_eq!(
             error(&defaults, name, "60001"),
-            "consumer.session.timeout.ms must be less than or equal to group.consumer.max.session.timeout.ms"
+            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive."
         );
         let lower = defaults.with("group.consumer.min.session.timeout.ms", "1000").expect("a valid value");
         assert_eq!(error(&lower, name, "5001"), "");

@@ -9,6 +9,7 @@ mod group;
 mod ignored;
 mod quota;
 mod security;
+mod share;
 mod topic;
 
 pub(super) use group::LIMITS as GROUP_LIMITS;
@@ -205,25 +206,25 @@ macro_rules! keys {
 use keys;
 
 /// Returns the key tables of a scope, each sorted by name.
-fn tables(scope: ConfigScope) -> [&'static [ConfigKey]; 4] {
+fn tables(scope: ConfigScope) -> &'static [&'static [ConfigKey]] {
     match scope {
-        ConfigScope::Broker => [broker::KEYS, ignored::KEYS, quota::KEYS, security::KEYS],
-        ConfigScope::Topic => [topic::KEYS, &[], &[], &[]],
-        ConfigScope::Group => [group::KEYS, &[], &[], &[]],
-        ConfigScope::ClientMetrics => [client_metrics::KEYS, &[], &[], &[]],
+        ConfigScope::Broker => &[broker::KEYS, ignored::KEYS, quota::KEYS, security::KEYS, share::KEYS],
+        ConfigScope::Topic => &[topic::KEYS],
+        ConfigScope::Group => &[group::KEYS],
+        ConfigScope::ClientMetrics => &[client_metrics::KEYS],
     }
 }
 
 /// Returns an iterator over all keys of a scope.
 pub fn all(scope: ConfigScope) -> impl Iterator<Item = &'static ConfigKey> {
-    tables(scope).into_iter().flatten()
+    tables(scope).iter().copied().flatten()
 }
 
 /// Looks up a key by name within a scope.
 pub fn find(scope: ConfigScope, name: &str) -> Option<&'static ConfigKey> {
     let find_in =
         |table: &'static [ConfigKey]| table.binary_search_by_key(&name, |key| key.name).ok().map(|at| &table[at]);
-    tables(scope).into_iter().find_map(find_in)
+    tables(scope).iter().copied().find_map(find_in)
 }
 
 /// Looks up the broker key that a name of the form `listener.name.<listener>.[<mechanism>.]<key>` overrides.

@@ -22,6 +22,7 @@ const MINIMUMS: &[(&str, i64)] = &[
     ("log.segment.bytes", MIB),
     ("offsets.topic.segment.bytes", MIB),
     ("segment.bytes", MIB),
+    ("share.coordinator.state.topic.segment.bytes", MIB),
     ("transaction.state.log.segment.bytes", MIB),
 ];
 
@@ -33,6 +34,7 @@ const LISTS: &[(&str, bool)] = &[
     ("controller.listener.names", false),
     ("group.consumer.assignors", false),
     ("group.coordinator.rebalance.protocols", false),
+    ("group.share.assignors", false),
     ("listeners", false),
     ("log.cleanup.policy", true),
     ("log.dir", false),
@@ -50,6 +52,7 @@ const AT_MOST: &[(&str, &str)] = &[
     ("group.consumer.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"),
     ("group.consumer.min.session.timeout.ms", "group.consumer.session.timeout.ms"),
     ("group.consumer.session.timeout.ms", "group.consumer.max.session.timeout.ms"),
+    ("group.share.max.size", "group.share.max.share.sessions"),
 ];
 
 /// The thread counts that one dynamic change may at most halve or double (`DynamicThreadPool`, `SocketServer`,
@@ -183,7 +186,9 @@ fn retention_violation(properties: &Properties) -> Option<ConfigError> {
 
 fn order_conflicts(properties: &Properties) -> Vec<String> {
     let mut conflicts = Vec::new();
-    for (lower, upper) in AT_MOST {
+    let of_shares =
+        super::share::BOUNDED.into_iter().flat_map(|[_, default, min, max]| [(min, default), (default, max)]);
+    for (lower, upper) in AT_MOST.iter().copied().chain(of_shares) {
         let (low, high) = (properties.long(lower), properties.long(upper));
         if low > high {
             conflicts.push(format!(
@@ -191,11 +196,16 @@ fn order_conflicts(properties: &Properties) -> Vec<String> {
             ));
         }
     }
-    let (lower, upper) = ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms");
-    let (low, high) = (properties.long(lower), properties.long(upper));
-    if low >= high {
-        conflicts
-            .push(format!("{lower} ({low}) must be less than {upper} ({high}): lower the first or raise the second"));
+    for (lower, upper) in [
+        ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms"),
+        ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms"),
+    ] {
+        let (low, high) = (properties.long(lower), properties.long(upper));
+        if low >= high {
+            conflicts.push(format!(
+                "{lower} ({low}) must be less than {upper} ({high}): lower the first or raise the second"
+            ));
+        }
     }
     conflicts
 }

@@ -15,6 +15,10 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const METADATA_VERSION_RANGE: FeatureRange = FeatureRange { min: 30, max: 33 };
 /// The feature whose level is 1 if the controller quorum is dynamic (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
+/// The feature that enables share groups at level 1 (KIP-932), and their dead-letter topics at level 2 (KIP-1191).
+pub const SHARE_VERSION: &str = "share.version";
+/// The highest level of [`SHARE_VERSION`], at which a new cluster starts.
+pub const SHARE_VERSION_MAX: i16 = 2;
 /// Kafka's features that gregor always has at level 1: the consumer group protocol (KIP-848) and eligible leader
 /// replicas (KIP-966). They are reported to clients, but are neither stored nor part of a broker's registration.
 pub const FIXED_FEATURES: [&str; 2] = ["eligible.leader.replicas.version", "group.version"];
@@ -28,11 +32,12 @@ pub fn supported_metadata_versions(properties: &Properties) -> FeatureRange {
 }
 
 /// Returns the features that a node supports, given its levels of [`METADATA_VERSION`].
-pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature; 3] {
+pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature; 4] {
     [
         SupportedFeature { name: METADATA_VERSION, min: metadata_versions.min, max: metadata_versions.max },
         SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: TransactionVersion::LATEST.level() },
         SupportedFeature { name: KRAFT_VERSION, min: 0, max: 1 },
+        SupportedFeature { name: SHARE_VERSION, min: 0, max: SHARE_VERSION_MAX },
     ]
 }
 
@@ -106,6 +111,16 @@ impl FeaturesImage {
     /// Returns whether [`KRAFT_VERSION`] is finalized, so that the voters can change while the cluster runs.
     pub fn has_dynamic_quorum(&self) -> bool {
         self.level(KRAFT_VERSION).is_some()
+    }
+
+    /// Returns whether [`SHARE_VERSION`] enables share groups.
+    pub fn has_share_groups(&self) -> bool {
+        self.level(SHARE_VERSION) >= Some(1)
+    }
+
+    /// Returns whether [`SHARE_VERSION`] enables dead-letter topics.
+    pub fn has_dead_letters(&self) -> bool {
+        self.level(SHARE_VERSION) >= Some(2)
     }
 
     /// Returns all finalized features, ordered by name.

@@ -107,8 +107,10 @@ lock_order! {
     Connection,
     /// The broker's fetch session cache.
     FetchSessions,
-    /// The brokers to which the transaction coordinator sends.
-    TransactionChannel;
+    /// The share partitions that are writing dead letters.
+    DeadLetterTurns,
+    /// The destinations of a channel to other brokers.
+    BrokerChannel;
 
     /// The table of quota buckets, which updates its buckets.
     QuotaTable;

@@ -171,6 +171,12 @@ pub static TENANT_APIS: &[TenantApi] = &[
     row(api::LIST_TRANSACTIONS, &[])
         .with(&[("state_filters", Empty), ("producer_id_filters", Empty), ("duration_filter", Number(-1))])
         .listing("transactional_id", TransactionalId, false),
+    // The share coordinator
+    row(api::INITIALIZE_SHARE_GROUP_STATE, &[(ClusterAction, Cluster)]),
+    row(api::READ_SHARE_GROUP_STATE, &[(ClusterAction, Cluster)]),
+    row(api::WRITE_SHARE_GROUP_STATE, &[(ClusterAction, Cluster)]),
+    row(api::DELETE_SHARE_GROUP_STATE, &[(ClusterAction, Cluster)]),
+    row(api::READ_SHARE_GROUP_STATE_SUMMARY, &[(ClusterAction, Cluster)]),
     // Configs
     row(api::DESCRIBE_CONFIGS, &[(DescribeConfigs, Topic)])
         .with(&[OF_TOPIC, NAMES_TOPIC, ("configuration_keys", TOPIC_KEY)])

@@ -13,6 +13,7 @@ use broker_event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
+use protocol::topic_name::SHARE_STATE_TOPIC;
 use storage::event::LogEvent;
 
 /// How long after it was sent a DeleteRecords request may take effect, in nanoseconds. The client retries for 10
@@ -135,7 +136,8 @@ impl DeletionIsAllowed {
             self.max_deleted.insert(tp, to);
         }
         let youngest = self.youngest_deleted(ledger, broker, tp, to);
-        if requested || ledger.image.topic(tp.topic_id).is_none() {
+        // The share coordinator requests the deletions of its own topic.
+        if requested || ledger.image.topic(tp.topic_id).is_none_or(|topic| &*topic.name == SHARE_STATE_TOPIC) {
             return Ok(());
         }
         // Topics without a retention config use the broker default.

@@ -70,6 +70,8 @@ impl ShapeArgs {
             ("offsets.topic.replication.factor", replicas),
             ("transaction.state.log.replication.factor", replicas),
             ("transaction.state.log.min.isr", min_isr),
+            ("share.coordinator.state.topic.replication.factor", replicas),
+            ("share.coordinator.state.topic.min.isr", min_isr),
             ("group.initial.rebalance.delay.ms", 0),
         ] {
             spec.properties.set(key, value);

@@ -1,4 +1,4 @@
-//! `gregor cluster upgrade`: finalizes `metadata.version` and `transaction.version`, the last step of a rolling
+//! `gregor cluster upgrade`: finalizes `metadata.version` and the other features, the last step of a rolling
 //! upgrade (KIP-778).
 
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     session::{Dependency, Session},
 };
 use client::admin::Admin;
-use metadata::image::METADATA_VERSION;
+use metadata::image::{METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX};
 use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 use serde_json::Value;
 use std::path::Path;
@@ -26,6 +26,9 @@ pub struct UpgradeArgs {
     /// Target transaction.version level; the default is the highest that this build supports
     #[arg(long, value_name = "LEVEL", default_value_t = TransactionVersion::LATEST.level())]
     transaction_version: i16,
+    /// Target share.version level; the default is the highest that this build supports
+    #[arg(long, value_name = "LEVEL", default_value_t = SHARE_VERSION_MAX)]
+    share_version: i16,
     /// Only check that every node supports the levels
     #[arg(long)]
     dry_run: bool,
@@ -46,7 +49,11 @@ impl UpgradeArgs {
     }
 
     async fn upgrade(&self, admin: &Admin) -> Result<(), CliError> {
-        let targets = [(METADATA_VERSION, self.to), (TRANSACTION_VERSION, self.transaction_version)];
+        let targets = [
+            (METADATA_VERSION, self.to),
+            (TRANSACTION_VERSION, self.transaction_version),
+            (SHARE_VERSION, self.share_version),
+        ];
         let mut rows = Vec::new();
         for (feature, to) in targets {
             let from = admin.finalized_level(feature).await?;

@@ -23,12 +23,14 @@ const KRAFT_KEYS: [&str; 4] =
 /// The keys that preceded `listeners` and `advertised.listeners`, until Kafka 3.0.
 const ADDRESS_KEYS: [&str; 4] = ["host.name", "port", "advertised.host.name", "advertised.port"];
 /// The keys whose value is a number of brokers that the cluster must have.
-const BROKER_COUNT_KEYS: [&str; 5] = [
+const BROKER_COUNT_KEYS: [&str; 7] = [
     "default.replication.factor",
     "min.insync.replicas",
     "offsets.topic.replication.factor",
     "transaction.state.log.min.isr",
     "transaction.state.log.replication.factor",
+    "share.coordinator.state.topic.min.isr",
+    "share.coordinator.state.topic.replication.factor",
 ];
 
 /// A broker that was configured for ZooKeeper.

@@ -8,15 +8,28 @@ keys! { KEYS
         "The heartbeat interval that the coordinator gives to the members of this consumer group.";
     public honoured "consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1),
         "The time without a heartbeat after which the coordinator removes a member of this consumer group.";
-    public ignored "share.assignment.interval.ms", Int, Some("1000"), AtLeast(0), "";
-    public ignored "share.auto.offset.reset", Text, Some("latest"), Any, "";
-    public ignored "share.delivery.count.limit", Int, Some("5"), AtLeast(2), "";
-    public ignored "share.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), "";
-    public ignored "share.isolation.level", Text, Some("read_uncommitted"), OneOf(&["read_committed", "read_uncommitted"]), "";
-    public ignored "share.partition.max.record.locks", Int, Some("2000"), AtLeast(100), "";
-    public ignored "share.record.lock.duration.ms", Int, Some("30000"), AtLeast(1000), "";
-    public ignored "share.renew.acknowledge.enable", Boolean, Some("true"), Any, "";
-    public ignored "share.session.timeout.ms", Int, Some("45000"), AtLeast(1), "";
+    public honoured "errors.deadletterqueue.copy.record.enable", Boolean, Some("false"), Any,
+        "Whether a dead letter has the key and the value of the original record.";
+    public honoured "errors.deadletterqueue.topic.name", Text, Some(""), Any,
+        "The topic that gets the records which this share group gives up (KIP-1191), or empty for none.";
+    public honoured "share.assignment.interval.ms", Int, Some("1000"), AtLeast(0),
+        "The minimum time between two assignments of this share group.";
+    public honoured "share.auto.offset.reset", Text, Some("latest"), Any,
+        "Where this share group starts to read a topic: earliest, latest or by_duration:PnDTnHnMn.nS.";
+    public honoured "share.delivery.count.limit", Int, Some("5"), AtLeast(2),
+        "The number of deliveries after which this share group gives up a record.";
+    public honoured "share.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
+        "The heartbeat interval that the coordinator gives to the members of this share group.";
+    public honoured "share.isolation.level", Text, Some("read_uncommitted"), OneOf(&["read_committed", "read_uncommitted"]),
+        "Whether this share group gets the records of open and aborted transactions.";
+    public honoured "share.partition.max.record.locks", Int, Some("2000"), AtLeast(100),
+        "The maximum number of records of one partition that this share group has in flight.";
+    public honoured "share.record.lock.duration.ms", Int, Some("30000"), AtLeast(1000),
+        "The time for which a member of this share group holds a record before it is delivered again.";
+    public honoured "share.renew.acknowledge.enable", Boolean, Some("true"), Any,
+        "Whether the members of this share group may renew their locks (KIP-1222).";
+    public honoured "share.session.timeout.ms", Int, Some("45000"), AtLeast(1),
+        "The time without a heartbeat after which the coordinator removes a member of this share group.";
     public ignored "streams.assignment.interval.ms", Int, Some("1000"), AtLeast(0), "";
     public ignored "streams.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), "";
     public ignored "streams.initial.rebalance.delay.ms", Int, Some("3000"), AtLeast(0), "";
@@ -25,7 +38,7 @@ keys! { KEYS
 }
 
 /// The bounds of group configs: each group key with the broker keys that set its minimum, if any, and its maximum
-/// (`GroupConfig.validateValues`).
+/// (`GroupConfig.validateValues`). Those of share groups are in `config/share.rs`.
 pub(in crate::config) const LIMITS: &[(&str, Option<&str>, &str)] = &[
     (
         "consumer.heartbeat.interval.ms",
@@ -36,17 +49,6 @@ pub(in crate::config) const LIMITS: &[(&str, Option<&str>, &str)] = &[
         "consumer.session.timeout.ms",
         Some("group.consumer.min.session.timeout.ms"),
         "group.consumer.max.session.timeout.ms",
-    ),
-    (
-        "share.heartbeat.interval.ms",
-        Some("group.share.min.heartbeat.interval.ms"),
-        "group.share.max.heartbeat.interval.ms",
-    ),
-    ("share.session.timeout.ms", Some("group.share.min.session.timeout.ms"), "group.share.max.session.timeout.ms"),
-    (
-        "share.record.lock.duration.ms",
-        Some("group.share.min.record.lock.duration.ms"),
-        "group.share.max.record.lock.duration.ms",
     ),
     (
         "streams.heartbeat.interval.ms",

@@ -19,6 +19,8 @@ keys! { KEYS
         "The compression level to use if compression.type is zstd.";
     public honoured "delete.retention.ms", Long, Some("86400000"), AtLeast(0),
         "The time for which a tombstone is retained after it is first compacted.";
+    public honoured "errors.deadletterqueue.group.enable", Boolean, Some("false"), Any,
+        "Whether brokers may write the dead letters of share groups to this topic (KIP-1191).";
     public honoured "file.delete.delay.ms", Long, Some("60000"), AtLeast(0),
         "The time to wait before a deleted file is removed from disk.";
     public honoured "flush.messages", Long, Some("9223372036854775807"), AtLeast(1),

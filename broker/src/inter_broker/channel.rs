@@ -1,4 +1,4 @@
-//! Batched requests to other brokers: the transport of markers and verifications (Kafka's `InterBrokerSendThread`).
+//! Batched requests to other brokers: for transactions and share groups (Kafka's `InterBrokerSendThread`).
 //!
 //! A call is sent at once if the destination has a free connection. Calls that arrive while all of them are busy share
 //! the next request. Each destination has its own task and connections, which exist only while it gets calls, so a slow
@@ -9,10 +9,7 @@ use collections::SortedMap;
 use connection::{ClientError, Connection, ConnectionOptions};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::Image;
-use protocol::{
-    ids::{BrokerEpoch, BrokerId, PartitionIndex},
-    messages::Request,
-};
+use protocol::ids::{BrokerEpoch, BrokerId, PartitionIndex};
 use runtime::{
     sync::{Lock, LockRank, mpsc, oneshot},
     task, time,
@@ -28,33 +25,43 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the task and the connections of a destination outlive its last call.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// The part of a request that concerns one transaction.
-pub(super) trait BatchedCall: Sized + Send + 'static {
-    /// The request that carries many calls.
-    type Request: Request<Response: Send> + Send + Sync;
+/// The part of a request that concerns one transaction or one partition.
+pub(crate) trait BatchedCall: Sized + Send + 'static {
     /// Matches a call with its result. The calls of one request have distinct keys.
     type Key: Ord + Send;
     /// The part of the response that concerns one call.
     type Result: Send;
 
     fn key(&self) -> Self::Key;
-    fn partition_count(&self) -> usize;
-    fn request(calls: Vec<Self>) -> Self::Request;
-    fn results(response: <Self::Request as Request>::Response) -> impl Iterator<Item = (Self::Key, Self::Result)>;
+
+    fn partition_count(&self) -> usize {
+        1
+    }
+
+    /// Returns whether one request can carry both calls.
+    fn shares_request(&self, _other: &Self) -> bool {
+        true
+    }
+
+    /// Sends one request for the calls, of which there is at least one.
+    fn send(connection: &Connection, calls: Vec<Self>) -> impl Future<Output = CallResults<Self>> + Send;
 }
+
+/// The results in one response.
+pub(crate) type CallResults<C> = Result<Vec<(<C as BatchedCall>::Key, <C as BatchedCall>::Result)>, ClientError>;
 
 /// A call and the channel for its result. Dropping it fails the call.
 type QueuedCall<C> = (C, oneshot::Sender<<C as BatchedCall>::Result>);
 
-/// A broker, and the partition of `__transaction_state` that the calls wait for there, if any. A response waits for all
+/// A broker, and the partition whose commit the calls wait for there, if any. A response waits for all
 /// its calls, so those for different partitions share no request and no connection.
-pub(super) type Destination = (BrokerId, Option<PartitionIndex>);
+pub(crate) type Destination = (BrokerId, Option<PartitionIndex>);
 
 /// The queue of the task that serves a destination during one registration of its broker, with the broker epoch.
 type CallQueue<C> = (BrokerEpoch, mpsc::UnboundedSender<QueuedCall<C>>);
 
 /// Sends calls of one type to the inter-broker listeners of other brokers.
-pub(super) struct BrokerChannel<C: BatchedCall> {
+pub(crate) struct BrokerChannel<C: BatchedCall> {
     brokers: InterBrokerClient,
     purpose: &'static str,
     destinations: Lock<SortedMap<Destination, CallQueue<C>>>,
@@ -63,11 +70,7 @@ pub(super) struct BrokerChannel<C: BatchedCall> {
 impl<C: BatchedCall> BrokerChannel<C> {
     /// Creates a channel without tasks or connections. `purpose` is the suffix of its client id.
     pub fn new(brokers: &InterBrokerClient, purpose: &'static str) -> Self {
-        Self {
-            brokers: brokers.clone(),
-            purpose,
-            destinations: Lock::new(LockRank::TransactionChannel, SortedMap::new()),
-        }
+        Self { brokers: brokers.clone(), purpose, destinations: Lock::new(LockRank::BrokerChannel, SortedMap::new()) }
     }
 
     /// Sends `call` to a broker. Returns `None` if no result arrives, in which case the call may still take effect.
@@ -93,7 +96,7 @@ impl<C: BatchedCall> BrokerChannel<C> {
         destinations.insert(destination, (broker_epoch, queue));
         drop(destinations);
         let options = ConnectionOptions { connect_timeout: TIMEOUT, request_timeout: TIMEOUT, ..options };
-        task::spawn("transaction-channel", send_calls(address, options, calls));
+        task::spawn("broker-channel", send_calls(address, options, calls));
         Some(())
     }
 }
@@ -136,9 +139,12 @@ async fn send_calls<C: BatchedCall>(
 
 /// Removes the calls for one request from the front of the queue, and discards those whose caller has gone.
 fn take_batch<C: BatchedCall>(queue: &mut VecDeque<QueuedCall<C>>) -> SortedMap<C::Key, QueuedCall<C>> {
-    let (mut batch, mut partitions) = (SortedMap::new(), 0);
+    let (mut batch, mut partitions) = (SortedMap::<C::Key, QueuedCall<C>>::new(), 0);
     while partitions < PARTITIONS_MAX
-        && queue.front().is_some_and(|(call, _)| !batch.contains_key(&call.key()))
+        && queue.front().is_some_and(|(call, _)| {
+            !batch.contains_key(&call.key())
+                && batch.values().next().is_none_or(|(other, _)| call.shares_request(other))
+        })
         && let Some((call, sender)) = queue.pop_front()
     {
         if !sender.is_closed() {
@@ -162,8 +168,7 @@ async fn exchange<C: BatchedCall>(
     };
     let (calls, mut senders): (Vec<C>, SortedMap<_, _>) =
         batch.into_iter().map(|(key, (call, sender))| (call, (key, sender))).unzip();
-    let response = connection.call(&C::request(calls)).await?;
-    for (key, result) in C::results(response) {
+    for (key, result) in C::send(&connection, calls).await? {
         if let Some(sender) = senders.remove(&key) {
             // The send fails only if the caller has gone.
             let _ = sender.send(result);

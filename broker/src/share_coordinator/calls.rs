@@ -1,0 +1,143 @@
+//! The requests that a broker sends to others for share groups: operations on their state, end offsets and dead letters.
+
+use crate::inter_broker::channel::{BatchedCall, CallResults};
+use crate::metadata_cache::MetadataCache;
+use bytes::Bytes;
+use connection::Connection;
+use protocol::{
+    error_code::ErrorCode,
+    ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition},
+    messages::*,
+    share::SharePartitionKey,
+};
+use shares::{
+    shard::{StateOperation, StateResult},
+    state_requests::StateRequest,
+};
+use std::{mem::discriminant, time::Duration};
+
+/// How long dead letters wait for their commit in one attempt.
+pub(super) const PRODUCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timestamp with which ListOffsets asks for the end of a partition.
+const LATEST_TIMESTAMP: i64 = -1;
+
+/// Awaits a call to the leader of `tp`, unless that broker loses the leadership first: a failed one may never respond.
+///
+/// # Errors
+/// `NOT_LEADER_OR_FOLLOWER` or `NETWORK_EXCEPTION` if no result arrives. The call may still take effect.
+pub(super) async fn while_leader<T>(
+    metadata: &MetadataCache,
+    tp: TopicPartition,
+    leader: BrokerId,
+    call: impl Future<Output = Option<T>>,
+) -> Result<T, ErrorCode> {
+    let deposed = metadata.wait_for(|image| image.partition(tp).is_none_or(|state| state.leader != Some(leader)));
+    runtime::select! {
+        result = call => result.ok_or(ErrorCode::NetworkException),
+        () = deposed => Err(ErrorCode::NotLeaderOrFollower),
+    }
+}
+
+fn result_of(code: i16) -> Result<(), ErrorCode> {
+    match ErrorCode::from_wire(code) {
+        ErrorCode::None => Ok(()),
+        error => Err(error),
+    }
+}
+
+/// An operation for a share coordinator.
+pub(super) struct StateCall {
+    pub key: SharePartitionKey,
+    pub operation: StateOperation,
+}
+
+impl BatchedCall for StateCall {
+    type Key = TopicPartition;
+    type Result = StateResult;
+
+    fn key(&self) -> TopicPartition {
+        self.key.tp
+    }
+
+    fn shares_request(&self, other: &Self) -> bool {
+        self.key.group_id == other.key.group_id && discriminant(&self.operation) == discriminant(&other.operation)
+    }
+
+    async fn send(connection: &Connection, calls: Vec<Self>) -> CallResults<Self> {
+        match calls[0].operation {
+            StateOperation::Initialize(..) => send_as::<InitializeShareGroupStateRequest>(connection, calls).await,
+            StateOperation::Read(_) => send_as::<ReadShareGroupStateRequest>(connection, calls).await,
+            StateOperation::Write(..) => send_as::<WriteShareGroupStateRequest>(connection, calls).await,
+            StateOperation::Delete(_) => send_as::<DeleteShareGroupStateRequest>(connection, calls).await,
+            StateOperation::ReadSummary => send_as::<ReadShareGroupStateSummaryRequest>(connection, calls).await,
+        }
+    }
+}
+
+async fn send_as<R: StateRequest>(connection: &Connection, calls: Vec<StateCall>) -> CallResults<StateCall> {
+    let group_id = calls[0].key.group_id.clone();
+    let operations: Vec<_> = calls.into_iter().map(|call| (call.key.tp, call.operation)).collect();
+    Ok(R::results(&connection.call(&R::of(&group_id, &operations)).await?))
+}
+
+/// A question to a leader for the high watermark of a partition.
+pub(super) struct EndOffsetCall {
+    pub topic: TopicName,
+    pub partition: PartitionIndex,
+}
+
+impl BatchedCall for EndOffsetCall {
+    type Key = PartitionIndex;
+    type Result = Result<Offset, ErrorCode>;
+
+    fn key(&self) -> PartitionIndex {
+        self.partition
+    }
+
+    fn shares_request(&self, other: &Self) -> bool {
+        self.topic == other.topic
+    }
+
+    async fn send(connection: &Connection, calls: Vec<Self>) -> CallResults<Self> {
+        let latest = list_offsets_request::ListOffsetsPartition::default().with_timestamp(LATEST_TIMESTAMP);
+        let topic = list_offsets_request::ListOffsetsTopic::default()
+            .with_name(calls[0].topic.clone())
+            .with_partitions(calls.iter().map(|call| latest.clone().with_partition_index(call.partition.0)).collect());
+        let request = ListOffsetsRequest::default().with_replica_id(BrokerId::NONE.into()).with_topics(vec![topic]);
+        let results = connection.call(&request).await?.topics.into_iter().flat_map(|topic| topic.partitions);
+        Ok(results
+            .map(|it| (PartitionIndex(it.partition_index), result_of(it.error_code).map(|()| Offset(it.offset))))
+            .collect())
+    }
+}
+
+/// A batch of dead letters for the leader of its partition.
+pub(super) struct ProduceCall {
+    pub tp: TopicPartition,
+    pub batch: Bytes,
+}
+
+impl BatchedCall for ProduceCall {
+    type Key = TopicPartition;
+    type Result = Result<(), ErrorCode>;
+
+    fn key(&self) -> TopicPartition {
+        self.tp
+    }
+
+    /// A response would wait for the slowest partition.
+    fn shares_request(&self, _other: &Self) -> bool {
+        false
+    }
+
+    async fn send(connection: &Connection, calls: Vec<Self>) -> CallResults<Self> {
+        let tp @ TopicPartition { topic_id: TopicId(id), partition } = calls[0].tp;
+        let data = produce_request::PartitionProduceData::default()
+            .with_index(partition.0)
+            .with_records(Some(calls[0].batch.clone()));
+        let topic = produce_request::TopicProduceData::default().with_topic_id(id).with_partition_data(vec![data]);
+        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(PRODUCE_TIMEOUT.as_millis() as i32);
+        let topics = connection.call(&request.with_topic_data(vec![topic])).await?.responses.into_iter();
+        Ok(topics.flat_map(|topic| topic.partition_responses).map(|it| (tp, result_of(it.error_code))).collect())
+    }
+}
