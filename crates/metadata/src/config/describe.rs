@@ -162,13 +162,15 @@ pub fn group(image: &Image, properties: &Properties, name: &str) -> Vec<Describe
     let describe_key = |key: &'static ConfigKey| {
         let overridden = candidate(key, image.configs.get(&resource, key.name), ConfigSource::DynamicGroup);
         let mut candidates: Vec<ConfigCandidate> = overridden.into_iter().collect();
-        match keys::find(ConfigScope::Broker, &format!("group.{}", key.name)) {
+        let synonym = if key.name == "streams.assignor.name" { "streams.assignors" } else { key.name };
+        match keys::find(ConfigScope::Broker, &format!("group.{synonym}")) {
             Some(broker_key) => candidates.extend(broker_candidates(&layers, broker_key)),
             None => candidates.extend(candidate(key, key.default, ConfigSource::Default)),
         }
-        describe(key, candidates.first().cloned(), candidates, false)
+        let is_set = candidates.iter().any(|candidate| candidate.source != ConfigSource::Default);
+        (is_set || !key.internal).then(|| describe(key, candidates.first().cloned(), candidates, false))
     };
-    keys::all(ConfigScope::Group).map(describe_key).collect()
+    keys::all(ConfigScope::Group).filter_map(describe_key).collect()
 }
 
 /// Describes the configs of a client metrics subscription, which need not exist. Defaults are not listed as synonyms

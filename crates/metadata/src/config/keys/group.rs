@@ -1,9 +1,10 @@
-//! Pure. The group config keys of Kafka 4.3.1 (`GroupConfig`; KIP-848 and later).
+//! Pure. The group config keys of Kafka 4.4.0 (`GroupConfig`; KIP-848 and later).
 
 use super::{ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, keys};
 
 keys! { KEYS
     public ignored "consumer.assignment.interval.ms", Int, Some("1000"), AtLeast(0), "";
+    internal ignored "consumer.assignor.offload.enable", Boolean, Some("true"), Any, "";
     public honoured "consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
         "The heartbeat interval that the coordinator gives to the members of this consumer group.";
     public honoured "consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1),
@@ -14,6 +15,7 @@ keys! { KEYS
         "The topic that gets the records which this share group gives up (KIP-1191), or empty for none.";
     public honoured "share.assignment.interval.ms", Int, Some("1000"), AtLeast(0),
         "The minimum time between two assignments of this share group.";
+    internal ignored "share.assignor.offload.enable", Boolean, Some("true"), Any, "";
     public honoured "share.auto.offset.reset", Text, Some("latest"), Any,
         "Where this share group starts to read a topic: earliest, latest or by_duration:PnDTnHnMn.nS.";
     public honoured "share.delivery.count.limit", Int, Some("5"), AtLeast(2),
@@ -30,11 +32,17 @@ keys! { KEYS
         "Whether the members of this share group may renew their locks (KIP-1222).";
     public honoured "share.session.timeout.ms", Int, Some("45000"), AtLeast(1),
         "The time without a heartbeat after which the coordinator removes a member of this share group.";
+    internal ignored "streams.acceptable.recovery.lag", Long, Some("10000"), AtLeast(0), "";
     public ignored "streams.assignment.interval.ms", Int, Some("1000"), AtLeast(0), "";
+    public ignored "streams.assignor.name", Text, Some("sticky"), Any, "";
+    internal ignored "streams.assignor.offload.enable", Boolean, Some("true"), Any, "";
     public ignored "streams.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), "";
     public ignored "streams.initial.rebalance.delay.ms", Int, Some("3000"), AtLeast(0), "";
     public ignored "streams.num.standby.replicas", Int, Some("0"), AtLeast(0), "";
+    internal ignored "streams.num.warmup.replicas", Int, Some("2"), AtLeast(0), "";
+    public ignored "streams.rack.aware.assignment.tags", List, Some(""), Any, "";
     public ignored "streams.session.timeout.ms", Int, Some("45000"), AtLeast(1), "";
+    internal ignored "streams.task.offset.interval.ms", Int, Some("60000"), AtLeast(1), "";
 }
 
 /// The bounds of group configs: each group key with the broker keys that set its minimum, if any, and its maximum

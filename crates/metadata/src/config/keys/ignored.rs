@@ -45,15 +45,16 @@ keys! { KEYS
     public ignored "delete.records.purgatory.purge.interval.requests", Int, Some("1"), Any, "";
     public ignored "fetch.purgatory.purge.interval.requests", Int, Some("1000"), Any, "";
     public ignored "group.consumer.assignment.interval.ms", Int, Some("1000"), Any, "";
-    public ignored "group.consumer.assignor.offload.enable", Boolean, Some("true"), Any, "";
+    internal ignored "group.consumer.assignor.offload.enable", Boolean, Some("true"), Any, "";
     public ignored "group.coordinator.append.linger.ms", Int, Some("5"), Any, "";
     public ignored "group.coordinator.threads", Int, Some("4"), Any, "";
-    public ignored "group.share.assignor.offload.enable", Boolean, Some("true"), Any, "";
+    internal ignored "group.share.assignor.offload.enable", Boolean, Some("true"), Any, "";
     internal ignored "group.share.enable", Boolean, Some("false"), Any, "";
     internal ignored "group.share.persister.class.name", Text, Some("org.apache.kafka.server.share.persister.DefaultStatePersister"), Any,
         "";
     public ignored "group.streams.assignment.interval.ms", Int, Some("1000"), Any, "";
-    public ignored "group.streams.assignor.offload.enable", Boolean, Some("true"), Any, "";
+    internal ignored "group.streams.assignor.offload.enable", Boolean, Some("true"), Any, "";
+    public ignored "group.streams.assignors", List, Some("sticky"), Any, "";
     public ignored "group.streams.heartbeat.interval.ms", Int, Some("5000"), Any, "";
     public ignored "group.streams.initial.rebalance.delay.ms", Int, Some("3000"), Any, "";
     public ignored "group.streams.max.heartbeat.interval.ms", Int, Some("15000"), Any, "";
@@ -63,6 +64,7 @@ keys! { KEYS
     public ignored "group.streams.min.heartbeat.interval.ms", Int, Some("5000"), Any, "";
     public ignored "group.streams.min.session.timeout.ms", Int, Some("45000"), Any, "";
     public ignored "group.streams.num.standby.replicas", Int, Some("0"), Any, "";
+    public ignored "group.streams.rack.aware.assignment.tags", List, Some(""), Any, "";
     public ignored "group.streams.session.timeout.ms", Int, Some("45000"), Any, "";
     public ignored "initial.broker.registration.timeout.ms", Int, Some("60000"), Any, "";
     internal ignored "internal.metadata.delete.delay.millis", Long, Some("60000"), Any, "";
