@@ -1,13 +1,15 @@
-//! Consumer group administration: lag computation and offset resets.
+//! The administration of consumer groups and share groups: lag computation and offset resets.
 //!
 //! Its errors use gregor's wording rather than Kafka's.
 
 mod lag;
 mod offset_reset;
+mod offsets;
 mod scope;
 
 pub use lag::PartitionLag;
 pub use offset_reset::{OffsetAdjustment, PartitionReset, ResetError, ResetTarget, parse_plan};
+pub use offsets::{GroupKind, GroupOffsets};
 pub use scope::{ResetScope, TopicScope, by_topic};
 
 use client::{
@@ -23,7 +25,7 @@ use std::time::Duration;
 /// The timeout for fetching the first unread records to determine their age.
 const AGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A client for administering the consumer groups of one cluster.
+/// A client for administering the consumer groups and share groups of one cluster.
 pub struct ConsumerGroupService {
     /// The admin client for requests to coordinators and brokers.
     pub admin: Admin,
@@ -46,10 +48,15 @@ impl ConsumerGroupService {
         }
     }
 
-    /// Returns the ids of all consumer groups.
-    pub async fn group_ids(&self) -> Result<SortedSet<String>, ClientError> {
+    /// Returns the ids of all groups of this kind, or of both kinds.
+    pub async fn group_ids(&self, kind: Option<GroupKind>) -> Result<SortedSet<String>, ClientError> {
         let listed = self.admin.list_groups(&SortedSet::new(), &SortedSet::new()).await?;
-        Ok(listed.into_iter().filter(|group| group.is_consumer_group()).map(|group| group.group_id).collect())
+        let is_wanted = |found: GroupKind| kind.is_none_or(|kind| kind == found);
+        Ok(listed
+            .into_iter()
+            .filter(|group| GroupKind::of_listed(group).is_some_and(is_wanted))
+            .map(|group| group.group_id)
+            .collect())
     }
 
     /// Returns every partition of these topics, and whether it has a leader. Unknown topics are skipped.

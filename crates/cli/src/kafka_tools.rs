@@ -13,6 +13,7 @@ mod console_producer;
 mod consumer_groups;
 mod dump_log;
 mod get_offsets;
+mod groups;
 mod metadata_quorum;
 mod options;
 mod reassign_partitions;
@@ -59,7 +60,10 @@ const TOOLS: &[&Tool] = &[
     &acls::TOOL,
     &console_producer::TOOL,
     &console_consumer::TOOL,
+    &console_consumer::share::TOOL,
     &consumer_groups::TOOL,
+    &consumer_groups::share::TOOL,
+    &groups::TOOL,
     &transactions::TOOL,
     &get_offsets::TOOL,
     &reassign_partitions::TOOL,

@@ -20,6 +20,7 @@ mod processes;
 mod properties;
 mod registry_options;
 mod session;
+mod share_reader;
 mod simulator;
 mod transaction_hints;
 

@@ -1,4 +1,4 @@
-//! The configuration of a topic or a broker. It is too large for a snapshot, so its page asks a broker.
+//! The configuration of a topic, a broker or a group. It is too large for a snapshot, so its page asks a broker.
 
 use crate::snapshot::ClusterSnapshot;
 use administration::health::ProbePlan;
@@ -11,6 +11,7 @@ use protocol::messages::{
 /// The resource types.
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
+const GROUP_RESOURCE: i8 = 32;
 /// The source of a value that is set on the topic itself, and the sources on the brokers.
 pub(crate) const TOPIC_SOURCE: i8 = 1;
 pub(crate) const BROKER_SOURCES: [i8; 3] = [DYNAMIC_BROKER_SOURCE, DYNAMIC_DEFAULT_SOURCE, STATIC_BROKER_SOURCE];
@@ -45,6 +46,15 @@ pub(crate) async fn describe_broker(
     let mut entries = ask(brokers, cluster.address_of(id)?, resource).await?;
     entries.sort_by_key(|entry| (entry.config_source, entry.name.clone()));
     Ok(entries)
+}
+
+/// Returns the keys of a group.
+pub(crate) async fn describe_group(
+    brokers: &ProbePlan,
+    cluster: &ClusterSnapshot,
+    group: &str,
+) -> Result<Vec<DescribeConfigsResourceResult>, String> {
+    ask(brokers, cluster.any_address()?, resource(group).with_resource_type(GROUP_RESOURCE)).await
 }
 
 async fn ask(

@@ -8,7 +8,7 @@ use administration::{
 };
 use client::{
     BrokerId, Offset, PartitionName, TopicId,
-    admin::{GroupDescription, PartitionDescription},
+    admin::{GroupDescription, GroupType, PartitionDescription},
 };
 use collections::SortedMap;
 use std::{sync::Arc, time::Duration};
@@ -109,7 +109,7 @@ pub(crate) enum PartitionState {
     Offline,
 }
 
-/// The consumer groups.
+/// The consumer groups and share groups.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupsSnapshot {
     /// When the sample began; 0 before the first one.
@@ -119,7 +119,7 @@ pub(crate) struct GroupsSnapshot {
     pub(crate) error: Option<String>,
 }
 
-/// A consumer group.
+/// A consumer group or a share group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupStatus {
     /// The last known description.
@@ -131,6 +131,12 @@ pub(crate) struct GroupStatus {
     pub(crate) ahead: usize,
     /// Why the group could not be described.
     pub(crate) error: Option<String>,
+}
+
+impl GroupStatus {
+    pub(crate) fn is_share_group(&self) -> bool {
+        self.description.as_ref().is_some_and(|described| described.group_type == GroupType::Share)
+    }
 }
 
 /// What consumers and new replicas have yet to catch up with. It takes longer to find out than the lag.

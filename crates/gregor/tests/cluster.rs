@@ -52,6 +52,8 @@ mod scenarios;
 mod schema_registry;
 #[path = "cluster/security.rs"]
 mod security;
+#[path = "cluster/share_groups.rs"]
+mod share_groups;
 #[path = "cluster/supervision.rs"]
 mod supervision;
 #[path = "cluster/transactions.rs"]

@@ -2,11 +2,13 @@
 //!
 //! The lag covers every partition of a topic in which the group has an assignment or a commit. Without a commit, the
 //! whole log counts. That is an upper bound, because a broker does not know the members' `auto.offset.reset`.
+//!
+//! The lag of a share group comes from its coordinator, which knows the finished records above the start offset.
 
-use super::ConsumerGroupService;
+use super::{ConsumerGroupService, GroupKind, GroupOffsets};
 use client::{
     ClientError, OffsetAndMetadata, PartitionName,
-    admin::{GroupDescription, MemberDescription},
+    admin::{GroupDescription, MemberDescription, SharePartitionOffset},
 };
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{Offset, PartitionIndex, WallMillis};
@@ -20,6 +22,8 @@ pub struct PartitionLag {
     pub partition: PartitionName,
     /// The group's committed offset, if it has one.
     pub committed: Option<OffsetAndMetadata>,
+    /// The progress of a share group, whose partitions have neither a committed offset nor a single member.
+    pub share: Option<SharePartitionOffset>,
     /// The log start offset, if it is known. It matters only without a committed offset.
     pub log_start: Option<Offset>,
     /// The log end offset, or `None` if the partition does not exist or has no leader.
@@ -34,10 +38,17 @@ impl PartitionLag {
     /// (`ConsumerGroupService.collectGroupsOffsets`), and by the other partitions of those topics.
     pub fn of_group(
         group: &GroupDescription,
-        mut committed: SortedMap<PartitionName, OffsetAndMetadata>,
+        offsets: GroupOffsets,
         partition_count: impl Fn(&str) -> usize,
     ) -> Vec<Self> {
-        let blank = |partition| Self { partition, committed: None, log_start: None, log_end: None, member: None };
+        let blank =
+            |partition| Self { partition, committed: None, share: None, log_start: None, log_end: None, member: None };
+        let mut committed = match offsets {
+            GroupOffsets::Committed(committed) => committed,
+            GroupOffsets::Share(offsets) => {
+                return offsets.into_iter().map(|(tp, share)| Self { share: Some(share), ..blank(tp) }).collect();
+            }
+        };
         let mut members: Vec<&MemberDescription> = group.members.iter().collect();
         members.sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
         let mut rows = Vec::new();
@@ -59,19 +70,32 @@ impl PartitionLag {
         rows
     }
 
-    /// Returns the offset from which the lag counts: the committed one, or else the log start offset.
+    /// Returns the committed offset, or the start offset of a share group.
+    pub fn offset(&self) -> Option<Offset> {
+        self.committed.as_ref().map(|committed| committed.offset).or_else(|| self.share.as_ref()?.start_offset)
+    }
+
+    /// Returns the offset from which the lag counts: [`Self::offset`], or else for a consumer group the log start offset.
     pub fn first_unread(&self) -> Option<Offset> {
-        match &self.committed {
-            Some(committed) => Some(committed.offset),
+        match self.offset() {
             // The two offsets are not looked up at the same moment.
-            None => Some(self.log_start?.min(self.log_end?)),
+            None if self.share.is_none() => Some(self.log_start?.min(self.log_end?)),
+            offset => offset,
         }
     }
 
     /// Returns the log end offset minus [`Self::first_unread`]. The lag is negative if the log lost records or its
-    /// topic was recreated.
+    /// topic was recreated. For a share group, finished records do not count.
     pub fn lag(&self) -> Option<i64> {
-        Some(self.log_end?.0 - self.first_unread()?.0)
+        match &self.share {
+            Some(share) => share.lag,
+            None => Some(self.log_end?.0 - self.first_unread()?.0),
+        }
+    }
+
+    /// Says why the coordinator of a share group could not report this partition, if it could not.
+    pub fn failure(&self) -> Option<String> {
+        Some(format!("the lag in {} is unknown: {}", self.partition, self.share.as_ref()?.error.as_ref()?))
     }
 }
 
@@ -84,12 +108,13 @@ impl ConsumerGroupService {
         &self,
         groups: &SortedMap<String, GroupDescription>,
     ) -> Result<SortedMap<String, Vec<PartitionLag>>, ClientError> {
-        let names: SortedSet<String> = groups.keys().cloned().collect();
-        let listed = self.admin.list_group_offsets(&names).await.into_iter();
+        let kinds = Vec::from_iter(groups.iter().map(|(name, group)| (name.clone(), GroupKind::of(group))));
+        let listed = self.offsets(&kinds).await.into_iter();
         let committed: Vec<_> =
             listed.map(|(group, offsets)| offsets.map(|it| (group, it))).collect::<Result<_, _>>()?;
         let assigned = groups.values().flat_map(|group| &group.members).flat_map(|member| &member.assignment);
-        let used = committed.iter().flat_map(|(_, offsets)| offsets.keys()).chain(assigned);
+        let stored = Vec::from_iter(committed.iter().flat_map(|(_, offsets)| offsets.partitions()));
+        let used = stored.iter().chain(assigned);
         let has_leader = self.partitions_of(used.map(|tp| &*tp.topic).collect()).await?;
         let mut counts: SortedMap<&str, usize> = SortedMap::new();
         has_leader.keys().for_each(|tp| *counts.entry(&tp.topic).or_default() += 1);
@@ -114,7 +139,7 @@ impl ConsumerGroupService {
         let (mut unread_ages, mut unread) = (SortedMap::new(), SortedMap::new());
         for row in rows {
             let (Some(first), Some(end)) = (row.first_unread(), row.log_end) else { continue };
-            if first == end {
+            if row.lag() == Some(0) {
                 unread_ages.insert(row.partition.clone(), Duration::ZERO);
             } else if first < end {
                 unread.insert(row.partition.clone(), first..end);

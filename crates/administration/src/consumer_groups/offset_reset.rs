@@ -1,9 +1,9 @@
 //! Offset reset: computes a group's new offset for each partition, and commits it.
 //!
 //! A requested offset outside the log is clamped to the log's range, and the adjustment is reported
-//! (`GroupOffsetsResetter`).
+//! (`GroupOffsetsResetter`). For a share group, the start offset takes the place of the committed one.
 
-use super::{ConsumerGroupService, ResetScope, TopicScope};
+use super::{ConsumerGroupService, GroupKind, GroupOffsets, ResetScope, TopicScope};
 use client::{
     ClientError, OffsetAndMetadata, PartitionName, admin::GroupState, consumer::group::offset_commit::OffsetMap,
 };
@@ -91,6 +91,9 @@ pub enum ResetError {
         /// The group's current state.
         state: GroupState,
     },
+    /// The group has another kind than the command is for.
+    #[error("group {0} is not a {1}")]
+    WrongKind(String, GroupKind),
     /// The topic does not exist.
     #[error("topic {0} does not exist")]
     UnknownTopic(String),
@@ -158,18 +161,21 @@ pub fn parse_plan(text: &str, group: &str) -> Result<SortedMap<PartitionName, Of
 }
 
 impl ConsumerGroupService {
-    /// Checks that a group has no active members. A group that does not exist counts as empty.
+    /// Checks that a group has no active members, and returns its kind. A group that does not exist counts as empty,
+    /// and has the `expected` kind or else is a consumer group.
     ///
     /// # Errors
-    /// Returns [`ResetError::HasMembers`], or the error of the request to the coordinator.
-    pub async fn check_empty(&self, group: &str) -> Result<(), ResetError> {
+    /// Returns [`ResetError::WrongKind`], [`ResetError::HasMembers`], or the error of the request to the coordinator.
+    pub async fn check_empty(&self, group: &str, expected: Option<GroupKind>) -> Result<GroupKind, ResetError> {
         let mut described = self.admin.describe_groups(&SortedSet::from([group.to_owned()])).await;
-        match described.remove(group) {
-            Some(Ok(described)) if !described.state.has_no_members() => {
-                Err(ResetError::HasMembers { group: group.to_owned(), state: described.state })
+        match (described.remove(group), expected) {
+            (Some(Ok(described)), Some(kind)) if GroupKind::of(&described) != kind => {
+                Err(ResetError::WrongKind(group.to_owned(), kind))
             }
-            Some(Err(error)) if error.code() != Some(ErrorCode::GroupIdNotFound) => Err(error.into()),
-            Some(_) | None => Ok(()),
+            (Some(Ok(described)), _) if described.state.has_no_members() => Ok(GroupKind::of(&described)),
+            (Some(Ok(described)), _) => Err(ResetError::HasMembers { group: group.to_owned(), state: described.state }),
+            (Some(Err(error)), _) if error.code() != Some(ErrorCode::GroupIdNotFound) => Err(error.into()),
+            (Some(Err(_)) | None, _) => Ok(expected.unwrap_or(GroupKind::Consumer)),
         }
     }
 
@@ -181,11 +187,11 @@ impl ConsumerGroupService {
     pub async fn plan(
         &self,
         group: &str,
+        kind: GroupKind,
         scope: &ResetScope,
         target: &ResetTarget,
     ) -> Result<Vec<PartitionReset>, ResetError> {
-        let mut committed = self.admin.list_group_offsets(&SortedSet::from([group.to_owned()])).await;
-        let committed = committed.remove(group).transpose()?.unwrap_or_default();
+        let committed = self.offsets_of(group, kind).await?;
         let partitions = self.selected_partitions(group, scope, target, &committed).await?;
         let listed: Vec<PartitionName> = partitions.iter().cloned().collect();
         let starts = self.consumer.beginning_offsets(&listed, self.timeout).await?;
@@ -202,7 +208,7 @@ impl ConsumerGroupService {
             let (Some(start), Some(end)) = (starts.get(&partition), ends.get(&partition)) else {
                 return Err(ResetError::NoLeaders(vec![partition]));
             };
-            let current = committed.get(&partition).map(|committed| committed.offset);
+            let current = committed.get(&partition)?;
             let (new_offset, adjustment) = match target {
                 ResetTarget::Earliest => (*start, None),
                 ResetTarget::Latest => (*end, None),
@@ -232,10 +238,10 @@ impl ConsumerGroupService {
         group: &str,
         scope: &ResetScope,
         target: &ResetTarget,
-        committed: &OffsetMap,
+        committed: &GroupOffsets,
     ) -> Result<SortedSet<PartitionName>, ResetError> {
         let named: SortedSet<PartitionName> = match (scope, target) {
-            (ResetScope::Committed, _) => committed.keys().cloned().collect(),
+            (ResetScope::Committed, _) => committed.partitions(),
             (_, ResetTarget::Plan(plan)) => plan.keys().cloned().collect(),
             (ResetScope::Topics(_) | ResetScope::Plan, _) => SortedSet::new(),
         };
@@ -272,15 +278,24 @@ impl ConsumerGroupService {
     /// # Errors
     /// Returns [`ResetError::HasMembers`] if a member joined in the meantime. Otherwise returns the first partition
     /// error, or the error of the request to the coordinator.
-    pub async fn commit_plan(&self, group: &str, plan: &[PartitionReset]) -> Result<(), ResetError> {
+    pub async fn commit_plan(&self, group: &str, kind: GroupKind, plan: &[PartitionReset]) -> Result<(), ResetError> {
         let committed =
             |new_offset: Offset| OffsetAndMetadata { offset: new_offset, leader_epoch: None, metadata: String::new() };
-        let offsets: OffsetMap =
-            plan.iter().map(|reset| (reset.partition.clone(), committed(reset.new_offset))).collect();
-        for (partition, outcome) in self.admin.alter_group_offsets(group, &offsets).await? {
+        let offsets: SortedMap<_, _> = plan.iter().map(|reset| (reset.partition.clone(), reset.new_offset)).collect();
+        let outcomes = match kind {
+            GroupKind::Share => self.admin.alter_share_group_offsets(group, &offsets).await,
+            GroupKind::Consumer => {
+                let offsets: OffsetMap = offsets.into_iter().map(|(tp, offset)| (tp, committed(offset))).collect();
+                self.admin.alter_group_offsets(group, &offsets).await
+            }
+        };
+        if outcomes.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::NonEmptyGroup)) {
+            self.check_empty(group, Some(kind)).await?;
+        }
+        for (partition, outcome) in outcomes? {
             let Err(error) = outcome else { continue };
             if error.code() == Some(ErrorCode::UnknownMemberId) {
-                self.check_empty(group).await?;
+                self.check_empty(group, Some(kind)).await?;
             }
             return Err(ResetError::CommitRejected { partition, error });
         }

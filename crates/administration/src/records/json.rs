@@ -10,10 +10,11 @@ use std::{fmt, io};
 /// Writes a record as one line with a JSON object, in many small writes. A key or a value that is not UTF-8 is also in
 /// `key_base64` or `value_base64`. If a header is not, or its key is repeated, `headers_base64` lists all of them as pairs.
 /// A value with a schema is JSON instead of text, beside `value_schema_id`, or else has a `value_error`; so is a key.
+/// Only a record from a share group has a `delivery_count`.
 ///
 /// # Errors
 /// Those of `out`.
-pub fn write_json(decoded: &DecodedRecord<'_>, out: &mut dyn io::Write) -> io::Result<()> {
+pub fn write_json(decoded: &DecodedRecord<'_>, delivery_count: Option<i16>, out: &mut dyn io::Write) -> io::Result<()> {
     let is_binary = |part: Option<&[u8]>| part.is_some_and(|bytes| str::from_utf8(bytes).is_err());
     let record = decoded.stored;
     let parts = [RecordPart::Key, RecordPart::Value].map(|part| (part.name(), decoded.part(part)));
@@ -23,6 +24,9 @@ pub fn write_json(decoded: &DecodedRecord<'_>, out: &mut dyn io::Write) -> io::R
     serde_json::to_writer(&mut *out, &*record.topic)?;
     write_field(out, "partition", &record.partition.0)?;
     write_field(out, "offset", &record.offset.0)?;
+    if let Some(count) = delivery_count {
+        write_field(out, "delivery_count", &i32::from(count))?;
+    }
     write_field(out, "timestamp", &record.timestamp.0)?;
     for (name, (bytes, decoding)) in parts {
         match decoding {

@@ -1,5 +1,5 @@
-//! `gregor config`: describes and alters the dynamic configuration of topics and brokers, and shows the configuration
-//! that a node would start with.
+//! `gregor config`: describes and alters the dynamic configuration of topics, brokers and groups, and shows the
+//! configuration that a node would start with.
 
 use super::{BootstrapArgs, server, with_session};
 use crate::environment;
@@ -16,7 +16,7 @@ use protocol::ids::BrokerId;
 use serde_json::{Value, json};
 use std::{path::PathBuf, process::ExitCode};
 
-/// Show and change topic and broker configuration, and inspect a node's properties
+/// Show and change topic, broker and group configuration, and inspect a node's properties
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor config set min.insync.replicas=2 retention.ms=3600000 --topic orders\n  gregor config show --effective --config server.properties"
@@ -46,7 +46,7 @@ enum Command {
     },
     /// Set dynamic configs; they take effect immediately and stay until deleted
     #[command(
-        after_help = "Examples:\n  gregor config set retention.ms=3600000 --topic orders\n  gregor config set log.retention.ms=86400000 --brokers-default"
+        after_help = "Examples:\n  gregor config set retention.ms=3600000 --topic orders\n  gregor config set log.retention.ms=86400000 --brokers-default\n  gregor config set errors.deadletterqueue.topic.name=dlq.jobs --group workers"
     )]
     Set {
         /// Configs to set
@@ -96,6 +96,9 @@ struct ConfigResourceArgs {
     /// Use the configuration of this topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
+    /// Use the configuration of this group, which need not exist yet
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
     /// Use the configuration of this broker
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     broker: Option<i32>,
@@ -106,9 +109,10 @@ struct ConfigResourceArgs {
 
 impl ConfigResourceArgs {
     fn resource(self) -> ConfigResource {
-        match self.topic {
-            Some(topic) => ConfigResource::Topic(topic),
-            None => ConfigResource::Broker(self.broker.map(BrokerId)),
+        match (self.topic, self.group) {
+            (Some(topic), _) => ConfigResource::Topic(topic),
+            (_, Some(group)) => ConfigResource::Group(group),
+            (None, None) => ConfigResource::Broker(self.broker.map(BrokerId)),
         }
     }
 }
@@ -200,6 +204,7 @@ fn source_name(code: i8) -> &'static str {
         3 => "all brokers",
         4 => "file",
         5 => "default",
+        8 => "group",
         _ => "unknown",
     }
 }

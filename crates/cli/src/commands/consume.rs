@@ -1,6 +1,7 @@
 //! `gregor consume`: a console consumer that prints the records of a topic, alone or as a member of a group.
 
 mod printer;
+mod share_group;
 
 use super::BootstrapArgs;
 use crate::{
@@ -45,7 +46,7 @@ type Offsets = SortedMap<PartitionName, Offset>;
 /// Consume a topic and print its records
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --from-beginning --exit --grep A-1042\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer"
+    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --from-beginning --exit --grep A-1042\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer\n  gregor consume jobs --share-group workers"
 )]
 pub struct ConsumeArgs {
     #[command(flatten)]
@@ -61,6 +62,14 @@ pub struct ConsumeArgs {
     /// Group protocol (group.protocol); use the same one for all members of a group
     #[arg(long, value_enum, default_value = "classic", requires = "group")]
     protocol: GroupProtocolArg,
+    /// Join this share group, whose members divide the records among them, and acknowledge those that are printed
+    #[arg(long, value_name = "NAME")]
+    #[arg(conflicts_with_all = ["group", "protocol", "partition", "exit", "from_offset", "from_time", "grep"])]
+    share_group: Option<String>,
+    /// What to report to the share group for each printed record
+    #[arg(long, value_enum, default_value = "accept", requires = "share_group")]
+    #[arg(conflicts_with_all = ["group", "partition", "exit", "from_offset", "from_time", "grep"])]
+    acknowledge: share_group::AcknowledgeArg,
     /// Start at the earliest offset instead of the latest; in a group, only for partitions without a committed offset
     #[arg(long)]
     from_beginning: bool,
@@ -94,7 +103,7 @@ pub struct ConsumeArgs {
     /// Also print each key, followed by this separator
     #[arg(long, short = 'K', value_name = "TEXT")]
     key_separator: Option<String>,
-    /// Also print each record's partition, offset, timestamp and headers
+    /// Also print each record's partition, offset, timestamp and headers, and in a share group its delivery count
     #[arg(long, short)]
     verbose: bool,
     /// Print and search the stored bytes, instead of decoding Avro, Protobuf and JSON Schema to JSON
@@ -162,11 +171,12 @@ impl RebalanceListener for Membership {
 
 /// Returns whether each assigned partition has a position, and a connection to its leader.
 fn can_fetch(session: &Session, consumer: &Consumer) -> bool {
-    let is_connected =
-        |leader: Leader| session.cluster.open_connection(leader.broker, ConnectionPurpose::Fetch).is_some();
-    let is_ready =
-        |tp: &PartitionName| consumer.position(tp).is_some() && session.cluster.leader(tp).is_some_and(is_connected);
-    consumer.assignment().iter().all(is_ready)
+    consumer.assignment().iter().all(|tp| consumer.position(tp).is_some() && has_connection(session, tp))
+}
+
+fn has_connection(session: &Session, tp: &PartitionName) -> bool {
+    let connection = |leader: Leader| session.cluster.open_connection(leader.broker, ConnectionPurpose::Fetch);
+    session.cluster.leader(tp).and_then(connection).is_some()
 }
 
 /// Polls a consumer that has no reset strategy. Continues at the start of a log that no longer has the position, and
@@ -197,15 +207,17 @@ async fn poll_and_reset(consumer: &Consumer, timeout: Duration) -> Result<Vec<Co
 impl ConsumeArgs {
     /// Runs the consumer. A closed output pipe ends it successfully.
     pub fn run(self) -> Result<ExitCode, CliError> {
+        self.check_share_options()?;
         let filter = self.grep.as_ref().map(|text| RecordFilter::new(text, self.regex, self.ignore_case));
         let filter = filter.transpose().map_err(CliError::usage)?;
         let result = block_on_real(async {
             let session = self.bootstrap.connect().await?;
             let partition = self.partition.map(PartitionIndex);
             session.watch(self.dependency(), session.require_topic(&self.topic, partition)).await?;
-            match &self.group {
-                Some(group) => Box::pin(self.consume_in_group(&session, group)).await,
-                None => Box::pin(self.consume(&session, filter.as_ref())).await,
+            match (&self.group, &self.share_group) {
+                (_, Some(group)) => Box::pin(self.consume_in_share_group(&session, group)).await,
+                (Some(group), None) => Box::pin(self.consume_in_group(&session, group)).await,
+                (None, None) => Box::pin(self.consume(&session, filter.as_ref())).await,
             }
         });
         match result {

@@ -1,4 +1,4 @@
-//! `gregor group`: consumer group administration, the equivalent of `kafka-consumer-groups`.
+//! `gregor group`: group administration, the equivalent of `kafka-consumer-groups` and `kafka-share-groups`.
 
 mod describe;
 mod reset;
@@ -8,7 +8,7 @@ use crate::{
     output::{self, CliError, OutputFormat},
     session::{Access, Dependency, did_you_mean},
 };
-use administration::consumer_groups::{ConsumerGroupService, TopicScope};
+use administration::consumer_groups::{ConsumerGroupService, GroupKind, TopicScope};
 use clap::Subcommand;
 use client::{
     PartitionName,
@@ -20,10 +20,10 @@ use runtime::task::block_on_real;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// List, describe and delete consumer groups, and reset their offsets
+/// List, describe and delete consumer and share groups, and reset their offsets
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor group list --state stable,empty\n  gregor group describe billing\n  gregor group reset-offsets billing --topic orders --to-earliest --execute\n  gregor group delete billing"
+    after_help = "Examples:\n  gregor group list --state stable,empty\n  gregor group describe billing\n  gregor group reset-offsets billing --topic orders --to-earliest --execute\n  gregor group delete billing\n  gregor config set share.auto.offset.reset=earliest --group workers"
 )]
 pub struct GroupArgs {
     #[command(flatten)]
@@ -59,6 +59,8 @@ enum Command {
         names: Vec<String>,
     },
     /// Delete a group's committed offsets for topics that no member subscribes to
+    ///
+    /// A share group must have no members, and loses its state for whole topics.
     #[command(
         after_help = "Examples:\n  gregor group delete-offsets billing --topic orders\n  gregor group delete-offsets billing --topic orders:0,1"
     )]
@@ -103,7 +105,9 @@ impl GroupArgs {
                     Command::Describe(describe) => Box::pin(describe.run(&groups, format)).await,
                     Command::ResetOffsets(reset) => Box::pin(reset.run(&session, &groups, format)).await,
                     Command::Delete { names } => delete(&groups, names, format).await,
-                    Command::DeleteOffsets { group, topics } => delete_offsets(&groups, &group, &topics, format).await,
+                    Command::DeleteOffsets { group, topics } => {
+                        Box::pin(delete_offsets(&groups, &group, &topics, format)).await
+                    }
                 }
             };
             session.watch(dependency, work).await
@@ -149,7 +153,7 @@ async fn list(
 async fn group_failure(groups: &ConsumerGroupService, group: &str, error: &client::ClientError) -> CliError {
     CliError::new(match error.code() {
         Some(ErrorCode::GroupIdNotFound) => {
-            let known = Box::pin(groups.group_ids()).await.unwrap_or_default().into_iter();
+            let known = Box::pin(groups.group_ids(None)).await.unwrap_or_default().into_iter();
             format!("group {group} does not exist{}", did_you_mean(group, known.filter(|id| id != group)))
         }
         Some(ErrorCode::NonEmptyGroup) => {
@@ -176,23 +180,31 @@ async fn delete_offsets(
     topics: &[TopicScope],
     format: OutputFormat,
 ) -> Result<(), CliError> {
-    let committed = match groups.admin.list_group_offsets(&SortedSet::from([group.to_owned()])).await.remove(group) {
-        Some(Err(error)) => return Err(group_failure(groups, group, &error).await),
-        committed => committed.and_then(Result::ok).unwrap_or_default(),
+    let kind = match groups.admin.describe_groups(&SortedSet::from([group.to_owned()])).await.remove(group) {
+        Some(Ok(described)) => GroupKind::of(&described),
+        // The next request fails too, or finds no offsets.
+        Some(Err(_)) | None => GroupKind::Consumer,
+    };
+    let committed = match groups.offsets_of(group, kind).await {
+        Ok(offsets) => offsets.partitions(),
+        Err(error) => return Err(group_failure(groups, group, &error).await),
     };
     let mut partitions: SortedSet<PartitionName> = SortedSet::new();
     for topic in topics {
-        let selected = topic.select(committed.keys());
-        let unknown = selected.iter().find(|partition| !committed.contains_key(partition));
+        let selected = topic.select(committed.iter());
+        let unknown = selected.iter().find(|partition| !committed.contains(*partition));
         if let Some(partition) = unknown {
             return Err(CliError::new(format!("group {group} has no committed offset for {partition}")));
         }
         if selected.is_empty() {
-            let (name, known) = (&topic.topic, committed.keys().map(|partition| partition.topic.to_string()));
+            let (name, known) = (&topic.topic, committed.iter().map(|partition| partition.topic.to_string()));
             let suggestion = did_you_mean(name, known);
             return Err(CliError::new(format!("group {group} has no committed offsets for topic {name}{suggestion}")));
         }
         partitions.extend(selected);
+    }
+    if kind == GroupKind::Share {
+        return delete_share_offsets(groups, group, topics, format).await;
     }
     let outcomes = match groups.admin.delete_group_offsets(group, &partitions).await {
         Ok(outcomes) => outcomes,
@@ -207,6 +219,31 @@ async fn delete_offsets(
             "{partition}: group {group} is subscribed to the topic: stop its consumers first"
         ))),
         Err(error) => Err(CliError::new(format!("{partition}: {error}"))),
+    });
+    output::print_changes(format, changes)
+}
+
+async fn delete_share_offsets(
+    groups: &ConsumerGroupService,
+    group: &str,
+    topics: &[TopicScope],
+    format: OutputFormat,
+) -> Result<(), CliError> {
+    if let Some(TopicScope { topic, .. }) = topics.iter().find(|topic| !topic.partitions.is_empty()) {
+        return Err(CliError::usage(format!(
+            "a share group deletes the offsets of whole topics: write --topic {topic}"
+        )));
+    }
+    let names = topics.iter().map(|topic| topic.topic.clone()).collect();
+    let outcomes = match groups.admin.delete_share_group_offsets(group, &names).await {
+        Ok(outcomes) => outcomes,
+        Err(error) => return Err(group_failure(groups, group, &error).await),
+    };
+    let changes = outcomes.into_iter().map(|(topic, outcome)| match outcome {
+        Ok(()) => {
+            Ok((format!("deleted the offsets of group {group} for {topic}"), json!({ "group": group, "topic": topic })))
+        }
+        Err(error) => Err(CliError::new(format!("{topic}: {error}"))),
     });
     output::print_changes(format, changes)
 }

@@ -4,6 +4,7 @@
 //! does with `--partition`.
 
 mod formatter;
+pub mod share;
 
 use super::{
     BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, all_properties, client_properties,
@@ -41,19 +42,43 @@ pub const TOOL: Tool = Tool {
         ZOOKEEPER,
         ("--include", "use --topic TOPIC: only one topic can be consumed"),
         ("--whitelist", "use --topic TOPIC: only one topic can be consumed"),
-        ("--enable-systest-events", "omit it: system test events are not supported"),
+        SYSTEST_EVENTS,
         ("--skip-message-on-error", "omit it: a record that cannot be deserialized is printed as raw bytes"),
-        ("--formatter", "use --formatter-property: only DefaultMessageFormatter is supported"),
+        FORMATTER,
     ],
     log: Some("error"),
     run,
 };
 
+// The options that the share consumer has too.
+const COMMAND_PROPERTY: OptionSpec =
+    OptionSpec::values(&["--command-property", "--consumer-property"], "KEY=VALUE", "A consumer config property.");
+const TOPIC: OptionSpec = OptionSpec::value(&["--topic"], "TOPIC", "The topic to consume from.");
+const MAX_MESSAGES: OptionSpec =
+    OptionSpec::value(&["--max-messages"], "COUNT", "Exit after consuming this many records.");
+const TIMEOUT_MS: OptionSpec =
+    OptionSpec::value(&["--timeout-ms"], "MS", "Exit if no record arrives within this time.");
+const FORMATTER_PROPERTY: OptionSpec = OptionSpec::values(
+    &["--formatter-property", "--property"],
+    "KEY=VALUE",
+    "A formatter property: print.timestamp, print.partition, print.offset, print.delivery, print.epoch, \
+     print.headers, print.key, print.value, key.separator, line.separator, headers.separator, null.literal, \
+     key.deserializer, value.deserializer.",
+);
+const FORMATTER_CONFIG: OptionSpec =
+    OptionSpec::value(&["--formatter-config"], "FILE", "A file of formatter properties.");
+const KEY_DESERIALIZER: OptionSpec =
+    OptionSpec::value(&["--key-deserializer"], "CLASS", "Same as the formatter property key.deserializer.");
+const VALUE_DESERIALIZER: OptionSpec =
+    OptionSpec::value(&["--value-deserializer"], "CLASS", "Same as the formatter property value.deserializer.");
+const SYSTEST_EVENTS: (&str, &str) = ("--enable-systest-events", "omit it: system test events are not supported");
+const FORMATTER: (&str, &str) = ("--formatter", "use --formatter-property: only DefaultMessageFormatter is supported");
+
 const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     OptionSpec::value(&["--command-config", "--consumer.config"], "FILE", COMMAND_CONFIG.help),
-    OptionSpec::values(&["--command-property", "--consumer-property"], "KEY=VALUE", "A consumer config property."),
-    OptionSpec::value(&["--topic"], "TOPIC", "The topic to consume from."),
+    COMMAND_PROPERTY,
+    TOPIC,
     OptionSpec::value(&["--partition"], "ID", "The partition to consume from. Default: all partitions."),
     OptionSpec::value(
         &["--group"],
@@ -66,19 +91,13 @@ const OPTIONS: &[OptionSpec] = &[
         "The offset to start at: a number, earliest or latest. Requires --partition.",
     ),
     OptionSpec::flag(&["--from-beginning"], "Start at the earliest offset instead of the latest."),
-    OptionSpec::value(&["--max-messages"], "COUNT", "Exit after consuming this many records."),
-    OptionSpec::value(&["--timeout-ms"], "MS", "Exit if no record arrives within this time."),
+    MAX_MESSAGES,
+    TIMEOUT_MS,
     OptionSpec::value(&["--isolation-level"], "LEVEL", "The isolation level: read_committed or read_uncommitted."),
-    OptionSpec::values(
-        &["--formatter-property", "--property"],
-        "KEY=VALUE",
-        "A formatter property: print.timestamp, print.partition, print.offset, print.epoch, print.headers, \
-         print.key, print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, \
-         value.deserializer.",
-    ),
-    OptionSpec::value(&["--formatter-config"], "FILE", "A file of formatter properties."),
-    OptionSpec::value(&["--key-deserializer"], "CLASS", "Same as the formatter property key.deserializer."),
-    OptionSpec::value(&["--value-deserializer"], "CLASS", "Same as the formatter property value.deserializer."),
+    FORMATTER_PROPERTY,
+    FORMATTER_CONFIG,
+    KEY_DESERIALIZER,
+    VALUE_DESERIALIZER,
 ];
 
 /// The timeout for fetching the topic's metadata, and for fetching its end offsets.
@@ -126,14 +145,8 @@ impl ConsumerConfig {
             auto_commit: true,
             start: start_position(options)?,
             offset_reset: None,
-            messages_max: options
-                .number::<i64>("--max-messages")?
-                .and_then(|max| max.try_into().ok())
-                .unwrap_or(u64::MAX),
-            idle_timeout: options
-                .number::<i64>("--timeout-ms")?
-                .and_then(|ms| ms.try_into().ok())
-                .map(Duration::from_millis),
+            messages_max: limit(options, "--max-messages")?.unwrap_or(u64::MAX),
+            idle_timeout: limit(options, "--timeout-ms")?.map(Duration::from_millis),
             formatter: formatter(options)?,
         };
         for (key, value) in client_properties(options)? {
@@ -143,7 +156,7 @@ impl ConsumerConfig {
             config.set("isolation.level", level)?;
         }
         if let Some(group) = options.get("--group") {
-            config.set_group_id(group)?;
+            set_group_id(&mut config.group, group)?;
         }
         if config.group.is_some() && config.partition.is_some() {
             return Err(CliError::new("Options group and partition cannot be specified together."));
@@ -155,17 +168,6 @@ impl ConsumerConfig {
         };
         config.consumer.auto_offset_reset = Some(config.offset_reset.unwrap_or(to));
         Ok(config)
-    }
-
-    /// Sets the group id. It may be given in several places, but all must agree (`ConsoleConsumerOptions`).
-    fn set_group_id(&mut self, group: &str) -> Result<(), CliError> {
-        match self.group.replace(group.to_owned()) {
-            Some(other) if other != group => Err(CliError::new(format!(
-                "The group ids provided in different places (directly using '--group', via '--command-property', or via \
-                 '--command-config') do not match. Detected group ids: '{other}', '{group}'"
-            ))),
-            _ => Ok(()),
-        }
     }
 
     fn set(&mut self, key: &str, value: &str) -> Result<(), CliError> {
@@ -185,7 +187,7 @@ impl ConsumerConfig {
                 }
             }
             ("auto.offset.reset", _) => {}
-            ("group.id", group) => self.set_group_id(group)?,
+            ("group.id", group) => set_group_id(&mut self.group, group)?,
             ("group.protocol", protocol) if protocol.eq_ignore_ascii_case("classic") => {
                 self.uses_consumer_protocol = false
             }
@@ -206,6 +208,22 @@ impl ConsumerConfig {
         }
         Ok(())
     }
+}
+
+/// Sets the group id. It may be given in several places, but all must agree (`ConsoleConsumerOptions`).
+fn set_group_id(group_id: &mut Option<String>, group: &str) -> Result<(), CliError> {
+    match group_id.replace(group.to_owned()) {
+        Some(other) if other != group => Err(CliError::new(format!(
+            "The group ids provided in different places (directly using '--group', via '--command-property', or via \
+             '--command-config') do not match. Detected group ids: '{other}', '{group}'"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the value of an option for which a negative number means no limit.
+fn limit(options: &ToolOptions, option: &'static str) -> Result<Option<u64>, CliError> {
+    Ok(options.number::<i64>(option)?.and_then(|limit| limit.try_into().ok()))
 }
 
 fn start_position(options: &ToolOptions) -> Result<StartPosition, CliError> {
@@ -247,14 +265,17 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
             Some(group) => read_in_group(&config, group, cluster, &mut consumed).await,
             None => read_partitions(&config, cluster, &mut consumed).await,
         };
-        eprintln!("Processed a total of {consumed} messages");
-        match result {
-            // The reader closed the pipe, which is not an error.
-            Err(failure) if failure.code == BROKEN_PIPE => Ok(()),
-            other => other,
-        }
-    })?;
-    Ok(ExitCode::SUCCESS)
+        finish(consumed, result)
+    })
+}
+
+fn finish(consumed: u64, result: Result<(), CliError>) -> Result<ExitCode, CliError> {
+    eprintln!("Processed a total of {consumed} messages");
+    match result {
+        // A reader that closes the pipe is not an error.
+        Err(failure) if failure.code != BROKEN_PIPE => Err(failure),
+        _ => Ok(ExitCode::SUCCESS),
+    }
 }
 
 async fn read_in_group(
@@ -314,7 +335,7 @@ async fn print_all(config: &ConsumerConfig, consumer: &Consumer, consumed: &mut 
         let (printed, unprinted) =
             records.split_at((config.messages_max - *consumed).min(records.len() as u64) as usize);
         for record in printed {
-            config.formatter.write(record, &mut out).map_err(stdout_error)?;
+            config.formatter.write(record, None, &mut out).map_err(stdout_error)?;
             *consumed += 1;
         }
         out.flush().map_err(stdout_error)?;

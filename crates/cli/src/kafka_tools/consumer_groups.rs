@@ -5,13 +5,14 @@
 
 mod describe;
 mod reset;
+pub mod share;
 
 use super::{
     BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, broker_message, check_invalid_args, milliseconds,
-    options::{OptionSpec, ToolOptions},
+    options::{OptionError, OptionSpec, ToolOptions},
 };
 use crate::output::CliError;
-use administration::consumer_groups::{ConsumerGroupService, TopicScope};
+use administration::consumer_groups::{ConsumerGroupService, GroupKind, TopicScope};
 use client::{
     ClientError, PartitionName,
     admin::{GroupState, GroupType},
@@ -35,8 +36,8 @@ pub const TOOL: Tool = Tool {
 const OPTIONS: &[OptionSpec] = &[
     BOOTSTRAP,
     COMMAND_CONFIG,
-    OptionSpec::flag(&["--list"], "List all consumer groups."),
-    OptionSpec::flag(&["--describe"], "Describe consumer groups: their offsets and lag, or --members, or --state."),
+    OptionSpec::flag(&["--list"], "List the groups."),
+    OptionSpec::flag(&["--describe"], "Describe groups: their offsets and lag, or --members, or --state."),
     OptionSpec::flag(
         &["--reset-offsets"],
         "Reset the offsets of inactive groups. This is a dry run unless --execute is given.",
@@ -46,13 +47,8 @@ const OPTIONS: &[OptionSpec] = &[
         &["--delete-offsets"],
         "Delete a group's committed offsets for topics that it is not subscribed to.",
     ),
-    OptionSpec::value(
-        &["--validate-regex"],
-        "REGEX",
-        "Check whether a regular expression is valid as a subscription pattern.",
-    ),
-    OptionSpec::values(&["--group"], "GROUP", "The consumer group. May be given more than once."),
-    OptionSpec::flag(&["--all-groups"], "Apply to all consumer groups."),
+    OptionSpec::values(&["--group"], "GROUP", "The group. May be given more than once."),
+    OptionSpec::flag(&["--all-groups"], "Apply to all groups."),
     OptionSpec::values(
         &["--topic"],
         "TOPIC[:PART,..]",
@@ -70,12 +66,6 @@ const OPTIONS: &[OptionSpec] = &[
         "",
         "With --describe: show the state of each group. With --list: show states, or list only groups in these \
          states.",
-    ),
-    OptionSpec::optional(
-        &["--type"],
-        "TYPE,..",
-        "",
-        "With --list: show group types, or list only groups of these types: classic, consumer.",
     ),
     OptionSpec::flag(&["--verbose"], "With --describe: show additional columns."),
     OptionSpec::flag(&["--to-earliest"], "Reset to the earliest offset."),
@@ -98,6 +88,18 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::flag(&["--execute"], "Commit the result of --reset-offsets."),
     OptionSpec::flag(&["--export"], "Print the result of --reset-offsets as CSV."),
     OptionSpec::value(&["--timeout"], "MS", "The timeout of each admin operation."),
+    // The tool for share groups has all options but these two.
+    OptionSpec::value(
+        &["--validate-regex"],
+        "REGEX",
+        "Check whether a regular expression is valid as a subscription pattern.",
+    ),
+    OptionSpec::optional(
+        &["--type"],
+        "TYPE,..",
+        "",
+        "With --list: show group types, or list only groups of these types: classic, consumer.",
+    ),
 ];
 
 const ACTIONS: [&str; 5] = ["--list", "--describe", "--delete", "--reset-offsets", "--delete-offsets"];
@@ -121,22 +123,29 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         println!("{}", validate_regex(pattern));
         return Ok(ExitCode::SUCCESS);
     }
+    run_for(GroupKind::Consumer, options)
+}
+
+fn run_for(kind: GroupKind, options: &ToolOptions) -> Result<ExitCode, CliError> {
     let mut settings = ToolClientConfig::new(options)?;
     if let Some(timeout) = options.get("--timeout") {
         settings.timeout = milliseconds("--timeout", timeout)?;
     }
-    let action_names = "--list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex";
-    let command = super::action(options, &ACTIONS, action_names)?;
+    let action_names = ACTIONS.join(", ") + if kind == GroupKind::Consumer { ", --validate-regex" } else { "." };
+    let command = super::action(options, &ACTIONS, &action_names)?;
     check_invalid_args(options, command, RULES)?;
     check_options(options, command)?;
     block_on_real(async {
         let groups = ConsumerGroupService::new(settings.cluster.clone(), settings.timeout);
-        match command {
-            "--list" => list(&groups, options).await,
-            "--describe" => Box::pin(describe::run(&groups, options)).await,
-            "--reset-offsets" => Box::pin(reset::run(&groups, options)).await,
-            "--delete" => delete(&groups, options).await,
-            _ => delete_offsets(&groups, options).await,
+        match (command, kind) {
+            ("--list", GroupKind::Consumer) => list(&groups, options).await,
+            ("--list", GroupKind::Share) => share::list(&groups, options).await,
+            ("--describe", GroupKind::Consumer) => Box::pin(describe::run(&groups, options)).await,
+            ("--describe", GroupKind::Share) => Box::pin(share::describe(&groups, options)).await,
+            ("--reset-offsets", _) => Box::pin(reset::run(&groups, kind, options)).await,
+            ("--delete", _) => delete(&groups, kind, options).await,
+            (_, GroupKind::Consumer) => delete_offsets(&groups, options).await,
+            (_, GroupKind::Share) => share::delete_offsets(&groups, options).await,
         }
     })?;
     Ok(ExitCode::SUCCESS)
@@ -165,6 +174,9 @@ fn check_options(options: &ToolOptions, command: &str) -> Result<(), CliError> {
             "The consumer does not support topic-specific offset deletion from a consumer group.",
         ));
     }
+    if command == "--delete-offsets" && options.all("--group").count() > 1 {
+        return Err(OptionError::Repeated("--group").into());
+    }
     if command == "--delete-offsets" && has(&["--group", "--topic"]) < 2 {
         return Err(CliError::new(format!("Option [{bare}] takes the following options: [group], [topic]")));
     }
@@ -182,12 +194,12 @@ fn validate_regex(pattern: &str) -> String {
     }
 }
 
-fn client_error(error: &ClientError) -> CliError {
-    command_error(&broker_message(error))
+fn client_error(kind: GroupKind, error: &ClientError) -> CliError {
+    command_error(kind, &broker_message(error))
 }
 
-fn command_error(reason: &str) -> CliError {
-    CliError::new(format!("\nError: Executing consumer group command failed due to {reason}"))
+fn command_error(kind: GroupKind, reason: &str) -> CliError {
+    CliError::new(format!("\nError: Executing {kind} command failed due to {reason}"))
 }
 
 /// Pads each cell to its width and joins the cells with a space. Cells beyond `widths` are not padded.
@@ -212,11 +224,15 @@ fn column_width<'a>(cells: impl IntoIterator<Item = &'a str>, min: usize) -> usi
 }
 
 /// Returns the ids of the groups that `--group` or `--all-groups` selects.
-async fn selected_groups(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<SortedSet<String>, CliError> {
+async fn selected_groups(
+    groups: &ConsumerGroupService,
+    kind: GroupKind,
+    options: &ToolOptions,
+) -> Result<SortedSet<String>, CliError> {
     if !options.has("--all-groups") {
         return Ok(options.all("--group").map(String::from).collect());
     }
-    groups.group_ids().await.map_err(|error| client_error(&error))
+    groups.group_ids(Some(kind)).await.map_err(|error| client_error(kind, &error))
 }
 
 /// Parses an option's comma-separated list. Returns an empty set if there is no list, and an error for an unknown name.
@@ -235,10 +251,13 @@ fn parse_list<T: Ord>(
 async fn list(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
     let valid = GroupState::known().map(|state| state.to_string()).collect::<Vec<_>>().join(", ");
     let state = |name: &str| Some(GroupState::from_name(name)).filter(|state| !matches!(state, GroupState::Other(_)));
-    let kind = |name: &str| Some(GroupType::from_name(name)).filter(|kind| !matches!(kind, GroupType::Other(_)));
+    let kind = |name: &str| {
+        Some(GroupType::from_name(name)).filter(|kind| matches!(kind, GroupType::Classic | GroupType::Consumer))
+    };
     let states = parse_list(options, "--state", state, &valid)?;
     let types = parse_list(options, "--type", kind, "Classic, Consumer")?;
-    let listed = groups.admin.list_groups(&states, &types).await.map_err(|error| client_error(&error))?;
+    let listed =
+        groups.admin.list_groups(&states, &types).await.map_err(|error| client_error(GroupKind::Consumer, &error))?;
     let listed: Vec<_> = listed.into_iter().filter(|group| group.is_consumer_group()).collect();
     if !options.has("--state") && !options.has("--type") {
         listed.iter().for_each(|group| println!("{}", group.group_id));
@@ -260,24 +279,33 @@ async fn list(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<()
     Ok(())
 }
 
-async fn delete(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
-    let names = selected_groups(groups, options).await?;
-    let results = groups.admin.delete_groups(&names).await;
+async fn delete(groups: &ConsumerGroupService, kind: GroupKind, options: &ToolOptions) -> Result<(), CliError> {
+    let (mut names, mut results) = (selected_groups(groups, kind, options).await?, SortedMap::new());
+    // DeleteGroups deletes a group of any type. Only Kafka's tool for share groups checks the type first.
+    if kind == GroupKind::Share {
+        let existing = groups.group_ids(Some(kind)).await.map_err(|error| client_error(kind, &error))?;
+        for group in names.difference(&existing) {
+            let message = Some(format!("Group '{group}' is not a share group."));
+            results.insert(group.clone(), Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, message }));
+        }
+        names.retain(|group| existing.contains(group));
+    }
+    results.extend(groups.admin.delete_groups(&names).await);
     let deleted: Vec<String> =
         results.iter().filter(|(_, result)| result.is_ok()).map(|(group, _)| format!("'{group}'")).collect();
     let deleted = deleted.join(", ");
     if results.values().all(Result::is_ok) {
-        println!("Deletion of requested consumer groups ({deleted}) was successful.");
+        println!("Deletion of requested {kind}s ({deleted}) was successful.");
         return Ok(());
     }
-    let mut message = "\nError: Deletion of some consumer groups failed:".to_owned();
+    let mut message = format!("\nError: Deletion of some {kind}s failed:");
     for (group, result) in &results {
         if let Err(error) = result {
             message += &format!("\n* Group '{group}' could not be deleted due to: {}", broker_message(error));
         }
     }
     if !deleted.is_empty() {
-        message += &format!("\n\nThese consumer groups were deleted successfully: {deleted}");
+        message += &format!("\n\nThese {kind}s were deleted successfully: {deleted}");
     }
     Err(CliError::new(message))
 }
@@ -295,7 +323,12 @@ async fn delete_offsets(groups: &ConsumerGroupService, options: &ToolOptions) ->
     let (mut existing, mut statuses) = (SortedSet::new(), SortedMap::new());
     // Skip the request for an empty list, which a broker would treat as all topics.
     if !whole_topics.is_empty() {
-        for (name, result) in groups.admin.describe_topics(&whole_topics).await.map_err(|error| client_error(&error))? {
+        for (name, result) in groups
+            .admin
+            .describe_topics(&whole_topics)
+            .await
+            .map_err(|error| client_error(GroupKind::Consumer, &error))?
+        {
             match result {
                 Ok(topic) => {
                     existing.extend(topic.partitions.iter().map(|info| PartitionName::new(&name, info.partition)));

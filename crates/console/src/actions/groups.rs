@@ -12,7 +12,9 @@ use crate::{
     snapshot::ClusterSnapshot,
 };
 use administration::{
-    consumer_groups::{ConsumerGroupService, PartitionReset, ResetError, ResetScope, ResetTarget, TopicScope},
+    consumer_groups::{
+        ConsumerGroupService, GroupKind, PartitionReset, ResetError, ResetScope, ResetTarget, TopicScope,
+    },
     times,
 };
 use client::{Offset, PartitionIndex};
@@ -41,6 +43,9 @@ fn form(console: &Console, _: &ClusterSnapshot, given: &Parameters) -> Result<Ac
     let topics: SortedSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
     let body = html! {
         p { "The members of " b { (name) } " will skip records, or process them again." }
+        @if group.is_share_group() {
+            p { "Every record from the new start offset on is delivered again, even one that was accepted." }
+        }
         div.pair {
             (field("Topic", html! {
                 select name="topic" { option value="" { "All topics" } @for topic in topics { option { (topic) } } }
@@ -91,10 +96,11 @@ fn parse(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, Str
 }
 
 impl Reset {
-    async fn plan(&self, service: &ConsumerGroupService) -> Result<Vec<PartitionReset>, ResetError> {
+    async fn plan(&self, service: &ConsumerGroupService) -> Result<(GroupKind, Vec<PartitionReset>), ResetError> {
         let only = |topic: TopicScope| ResetScope::Topics(vec![topic]);
-        Box::pin(service.check_empty(&self.group)).await?;
-        Box::pin(service.plan(&self.group, &self.topic.clone().map_or(ResetScope::Committed, only), &self.target)).await
+        let kind = Box::pin(service.check_empty(&self.group, None)).await?;
+        let scope = self.topic.clone().map_or(ResetScope::Committed, only);
+        Ok((kind, Box::pin(service.plan(&self.group, kind, &scope, &self.target)).await?))
     }
 }
 
@@ -121,11 +127,11 @@ impl Action for Reset {
     fn preview<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<Markup, String>> {
         Box::pin(async {
             let service = ConsumerGroupService::new(console.monitor.client_options(), TIMEOUT);
-            let plan = self.plan(&service).await.map_err(describe)?;
+            let (kind, plan) = self.plan(&service).await.map_err(describe)?;
             let headings = html! { th { "Partition" } th.number { "Now" } th.number { "After" } th { "Effect" } };
             Ok(html! {
                 (table("Planned offsets", headings, html! {
-                    @for reset in plan.iter().take(ROWS_MAX) { (row(reset)) }
+                    @for reset in plan.iter().take(ROWS_MAX) { (row(kind, reset)) }
                 }))
                 (widgets::omitted(plan.len(), ROWS_MAX, "partition"))
             })
@@ -135,14 +141,14 @@ impl Action for Reset {
     fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
         Box::pin(async {
             let service = ConsumerGroupService::new(console.monitor.client_options(), TIMEOUT);
-            let plan = self.plan(&service).await.map_err(describe)?;
-            Box::pin(service.commit_plan(&self.group, &plan)).await.map_err(describe)?;
+            let (kind, plan) = self.plan(&service).await.map_err(describe)?;
+            Box::pin(service.commit_plan(&self.group, kind, &plan)).await.map_err(describe)?;
             Ok(format!("Reset the offsets in {}.", counted(plan.len(), "partition")).into())
         })
     }
 }
 
-fn row(reset: &PartitionReset) -> Markup {
+fn row(kind: GroupKind, reset: &PartitionReset) -> Markup {
     html! {
         tr {
             td.name { (reset.partition) }
@@ -151,6 +157,7 @@ fn row(reset: &PartitionReset) -> Markup {
             td {
                 @match reset.current.map(|current| reset.new_offset.0.saturating_sub(current.0)) {
                     None => "first offset",
+                    Some(0) if kind == GroupKind::Share => "same start",
                     Some(0) => "no change",
                     Some(skipped @ 1..) => { "skips " (number(skipped)) },
                     Some(repeated) => { "repeats " (number(repeated.saturating_neg())) },

@@ -1,4 +1,4 @@
-//! Samples the consumer groups and their lag. A group whose coordinator does not respond keeps its last known state.
+//! Samples the groups and their lag. A group whose coordinator does not respond keeps its last known state.
 
 use super::{Monitor, Pacer, REQUEST_TIMEOUT};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     snapshot::{ClusterSnapshot, GroupStatus, GroupsSnapshot},
 };
 use administration::{
-    consumer_groups::{ConsumerGroupService, PartitionLag},
+    consumer_groups::{ConsumerGroupService, GroupKind, GroupOffsets, PartitionLag},
     health::ProbePlan,
 };
 use client::{ClientError, ErrorCode, IsolationLevel};
@@ -59,13 +59,15 @@ async fn sample(
     brokers: &ProbePlan,
     before: &GroupsSnapshot,
 ) -> Result<SortedMap<String, GroupStatus>, ClientError> {
-    let (names, mut groups) = (Vec::from_iter(service.group_ids().await?), SortedMap::new());
+    let (names, mut groups) = (Vec::from_iter(service.group_ids(None).await?), SortedMap::new());
     for chunk in names.chunks(GROUPS_PER_CALL) {
         let chunk: SortedSet<String> = chunk.iter().cloned().collect();
         let described = Box::pin(service.admin.describe_groups(&chunk)).await;
-        let mut committed = Box::pin(service.admin.list_group_offsets(&chunk)).await;
+        let kinds: Vec<_> =
+            described.iter().filter_map(|(name, it)| Some((name.clone(), GroupKind::of(it.as_ref().ok()?)))).collect();
+        let mut committed = service.offsets(&kinds).await;
         for (name, description) in described {
-            let offsets = committed.remove(&name).unwrap_or_else(|| Ok(SortedMap::new()));
+            let offsets = committed.remove(&name).unwrap_or_else(|| Ok(GroupOffsets::Committed(SortedMap::new())));
             let status = match (description, offsets) {
                 (Ok(description), Ok(offsets)) => {
                     let count = |topic: &str| monitor.cluster().topics.get(topic).map_or(0, |it| it.partitions.len());

@@ -1,4 +1,4 @@
-//! The list of consumer groups, and the lag and the members of one.
+//! The list of consumer groups and share groups, and the lag and the members of one.
 
 use super::{
     Visit,
@@ -7,7 +7,7 @@ use super::{
     topics::topic_url,
     widgets::{self, Tone, badge, card, table, tile},
 };
-use crate::{history::LagTrend, parameters::url, snapshot::GroupStatus};
+use crate::{configs, history::LagTrend, parameters::url, shell, snapshot::GroupStatus};
 use administration::consumer_groups::{PartitionLag, by_topic};
 use axum::response::Html;
 use client::{
@@ -45,7 +45,7 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
         th.optional { "Trend" }
     };
     let subtitle = html! {
-        @if listing.is_filtered() { (number(groups.len())) " of " } (counted(snapshot.groups.len(), "consumer group"))
+        @if listing.is_filtered() { (number(groups.len())) " of " } (counted(snapshot.groups.len(), "group"))
     };
     let content = html! {
         (widgets::heading("Groups", subtitle, html! {}))
@@ -112,7 +112,10 @@ fn group_row(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
     let topics: SortedSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
     html! {
         tr {
-            td.name { a href=(group_url(name)) { @if name.trim().is_empty() { "(blank)" } @else { (name) } } }
+            td.name {
+                a href=(group_url(name)) { @if name.trim().is_empty() { "(blank)" } @else { (name) } }
+                @if group.is_share_group() { small { "share group" } }
+            }
             td { (state_badge(group)) }
             td.number.optional { (known(members(group).map(number))) }
             td.name.optional {
@@ -147,13 +150,19 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
         return visit.page("Groups", name, html! { (widgets::heading(name, back, html! {})) (widgets::error(reason)) });
     };
     visit.console.monitor.view_group(name);
+    let is_share_group = group.is_share_group();
+    let delivery = if is_share_group {
+        Box::pin(delivery_card(&visit, name)).await
+    } else {
+        html! {}
+    };
     let series = visit.console.monitor.history.lock().lags.get(name).cloned().unwrap_or_default();
     let chart = widgets::chart("Lag", series.into_iter().map(|(at, lag)| (at, lag as f64)), &[]);
     let (rows, pager) = Listing::new("/group", &visit.given, "").page(&group.partitions);
     let headings = html! {
         th { "Partition" }
-        th.optional { "Member" }
-        th.number.optional { "Committed" }
+        th.optional { @if is_share_group { "Members" } @else { "Member" } }
+        th.number.optional { @if is_share_group { "Start offset" } @else { "Committed" } }
         th.number.optional { "High watermark" }
         th.number { "Lag" } th.number { "Behind by" }
     };
@@ -162,6 +171,9 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
         div.banner {
             @if let Some(error) = group.error.as_ref().or(snapshot.error.as_ref()) {
                 (widgets::error(&format!("this is the last known state of the group: {error}")))
+            }
+            @if let Some(failure) = group.partitions.iter().find_map(PartitionLag::failure) {
+                (widgets::error(&failure))
             }
             @if group.ahead > 0 { div.notice.warning { (ahead_of_log(name, group)) } }
             (open_transactions(&visit, |tp| group.partitions.iter().any(|row| row.partition == *tp)))
@@ -172,16 +184,61 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
             @if rows.is_empty() {
                 (widgets::empty("The group has no assignment and no committed offsets."))
             } @else {
-                (table("Partitions", headings, html! { @for row in rows { (partition_row(&visit, name, row)) } }))
+                (table("Partitions", headings, html! {
+                    @for row in rows { (partition_row(&visit, name, group, row)) }
+                }))
             }
             (pager)
-            @if rows.iter().any(|row| row.committed.is_none()) {
+            @if is_share_group {
+                p.note { "Every record below the start offset is finished. The lag counts the unfinished ones." }
+            } @else if rows.iter().any(|row| row.committed.is_none()) {
                 p.note { "Without a commit the whole log counts, though auto.offset.reset=latest would skip it." }
             }
         }))
         @if let Some(described) = &group.description { (card("Members", html! {}, member_table(described))) }
+        (delivery)
     };
     visit.page("Groups", name, content)
+}
+
+/// Shows the configuration that decides what becomes of a share group's records.
+async fn delivery_card(visit: &Visit, name: &str) -> Markup {
+    const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+    const KEYS: [(&str, &str); 5] = [
+        ("Lock duration in ms", "share.record.lock.duration.ms"),
+        ("Delivery limit", "share.delivery.count.limit"),
+        ("Dead-letter topic", DEAD_LETTER_TOPIC),
+        ("Start in a new topic", "share.auto.offset.reset"),
+        ("Isolation level", "share.isolation.level"),
+    ];
+    let entries = match configs::describe_group(&visit.console.brokers, &visit.cluster, name).await {
+        Ok(entries) => entries,
+        Err(reason) => return widgets::error(&format!("cannot read the configuration: {reason}")),
+    };
+    let rows = html! {
+        @for (label, key) in KEYS {
+            @if let Some(entry) = entries.iter().find(|entry| entry.name.as_str() == key) {
+                tr {
+                    td { (label) }
+                    td.name {
+                        @match entry.value.as_deref().unwrap_or_default() {
+                            "" => span.muted { "none" },
+                            topic if key == DEAD_LETTER_TOPIC => a href=(topic_url(topic)) { (topic) },
+                            value => (value),
+                        }
+                    }
+                    td.name.optional { code { (key) } }
+                }
+            }
+        }
+    };
+    let group = format!("--group={name}");
+    let command = shell::command("config set", "KEY=VALUE", &[&*group], &visit.console.options.command_arguments);
+    let content = html! {
+        (table("Delivery", html! { th { "Setting" } th { "Value" } th.optional { "Key" } }, rows))
+        p.note { "To change one: " code { (command) } }
+    };
+    card("Delivery", html! {}, content)
 }
 
 fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
@@ -189,20 +246,26 @@ fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
     let coordinator = described(|it| format!("Broker {}", it.coordinator));
     let assignor =
         described(|it| if it.assignor.is_empty() { "no assignor".into() } else { format!("{} assignor", it.assignor) });
+    let (oldest, duty) = match group.is_share_group() {
+        true => ("oldest unfinished record", "assigns the partitions"),
+        false => ("oldest unread record", "stores the offsets"),
+    };
     html! {
         div.tiles {
             (tile("Members", &known(members(group).map(number)), Tone::Neutral, state_badge(group)))
             (tile("Lag", &known(group.lag.map(number)), Tone::Neutral, trend(visit, name)))
-            (tile("Behind by", &behind_by(visit, name, group), Tone::Neutral, html! { "oldest unread record" }))
+            (tile("Behind by", &behind_by(visit, name, group), Tone::Neutral, html! { (oldest) }))
             (tile("Protocol", &described(|it| it.group_type.to_string()), Tone::Neutral, html! { (assignor) }))
-            (tile("Coordinator", &coordinator, Tone::Neutral, html! { "stores the offsets" }))
+            (tile("Coordinator", &coordinator, Tone::Neutral, html! { (duty) }))
         }
     }
 }
 
-fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
-    let (tp, committed) = (&row.partition, row.committed.as_ref().map(|committed| committed.offset));
-    let age = || visit.console.monitor.backlog().ages.get(group)?.get(tp).copied();
+fn partition_row(visit: &Visit, name: &str, group: &GroupStatus, row: &PartitionLag) -> Markup {
+    let (tp, committed) = (&row.partition, row.offset());
+    let sharing =
+        || group.description.iter().flat_map(|it| &it.members).filter(|it| it.assignment.contains(tp)).count();
+    let age = || visit.console.monitor.backlog().ages.get(name)?.get(tp).copied();
     let (index, offset) = (tp.partition.to_string(), known(row.first_unread().map(|offset| offset.to_string())));
     let unread =
         url("/messages", &[("topic", &tp.topic), ("partition", &index), ("from", "offset"), ("offset", &offset)]);
@@ -210,7 +273,11 @@ fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
         tr {
             td.name { a href=(topic_url(&tp.topic)) { (tp) } }
             td.name.optional {
-                @if let Some(member) = &row.member { (member.client_id) } @else { span.muted { "none" } }
+                @match &row.member {
+                    Some(member) => (member.client_id),
+                    None if row.share.is_some() => (number(sharing())),
+                    None => span.muted { "none" },
+                }
             }
             td.number.optional { (known(committed.map(number))) }
             td.number.optional { (known(row.log_end.map(number))) }
@@ -220,7 +287,9 @@ fn partition_row(visit: &Visit, group: &str, row: &PartitionLag) -> Markup {
                     Some(lag) if lag < 0 => (badge(Tone::Warning, &format!("{} ahead", number(lag.unsigned_abs())))),
                     lag => (known(lag.map(number))),
                 }
-                @if committed.is_none() { small { "no commit" } }
+                @if committed.is_none() && row.failure().is_none() {
+                    small { @if row.share.is_some() { "not started" } @else { "no commit" } }
+                }
             }
             td.number { (known(if row.lag() == Some(0) { Some(Duration::ZERO) } else { age() }.map(format::duration))) }
         }

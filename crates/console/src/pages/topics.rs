@@ -219,8 +219,8 @@ fn consumers(visit: &Visit, topic: &str) -> Markup {
     };
     html! {
         @if !groups.is_empty() {
-            (card("Consumer groups", html! {}, html! {
-                (table("Consumer groups", html! { th { "Group" } th.number { "Lag in this topic" } }, rows))
+            (card("Groups", html! {}, html! {
+                (table("Groups", html! { th { "Group" } th.number { "Lag in this topic" } }, rows))
                 (widgets::omitted(groups.len(), GROUPS_MAX, "group"))
             }))
         }

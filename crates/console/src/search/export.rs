@@ -34,7 +34,7 @@ pub(crate) async fn write_lines(mut scan: Scan, chunks: &Chunks) -> io::Result<(
     while let Some((_, batch)) = scan.next().await.filter(|_| scan.notices.is_empty()) {
         // A buffer writes when it is dropped. Across an await, that could be on a thread that must not block.
         let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(chunks));
-        batch.iter().try_for_each(|record| records::write_json(&scan.decoder.decode(record), &mut out))?;
+        batch.iter().try_for_each(|record| records::write_json(&scan.decoder.decode(record), None, &mut out))?;
         out.flush()?;
     }
     scan.notices.lines().next().map_or(Ok(()), |notice| Err(io::Error::other(notice)))
@@ -64,7 +64,7 @@ mod tests {
             headers: vec![header("b", "1"), header("a", ""), header("b", "2")],
         };
         let (chunks, mut receiver) = mpsc::channel(1_000);
-        records::write_json(&RecordDecoder::new(None, None).decode(&record), &mut ChunkWriter(&chunks)).unwrap();
+        records::write_json(&RecordDecoder::new(None, None).decode(&record), None, &mut ChunkWriter(&chunks)).unwrap();
         let sent: Vec<Bytes> = std::iter::from_fn(|| receiver.try_recv().ok()?.ok()).collect();
         assert!(sent.iter().all(|chunk| chunk.len() <= CHUNK_BYTES));
         let expected = json!({

@@ -25,7 +25,7 @@ impl TestCluster {
     }
 
     /// Runs a command, asserts that it fails with one line on stderr, and returns that line.
-    fn error_line(&self, line: &str) -> String {
+    pub fn error_line(&self, line: &str) -> String {
         let out = self.gregor(&words(line)).output().expect("the binary runs");
         let output = without_waiting(&out.stderr);
         assert!(!out.status.success() && output.trim_end().lines().count() == 1, "{line}: {}", combined_output(&out));
@@ -64,8 +64,8 @@ fn combined_output(out: &Output) -> String {
     String::from_utf8_lossy(&[&out.stdout[..], &out.stderr[..]].concat()).into_owned()
 }
 
-/// A `gregor consume` process in a consumer group, killed on drop.
-struct Member(Child);
+/// A `gregor consume` process in a group, killed on drop.
+pub struct Member(Child);
 
 impl Drop for Member {
     fn drop(&mut self) {
@@ -76,7 +76,12 @@ impl Drop for Member {
 
 impl Member {
     fn join(nodes: &TestCluster, topic: &str, group: &str) -> Self {
-        let mut command = nodes.gregor(&["consume", topic, "--group", group]);
+        Self::join_with(nodes, topic, "--group", group)
+    }
+
+    /// Joins an existing group, which `option` selects, and waits until it is stable.
+    pub fn join_with(nodes: &TestCluster, topic: &str, option: &str, group: &str) -> Self {
+        let mut command = nodes.gregor(&["consume", topic, option, group]);
         let member = Self(command.stdout(Stdio::null()).spawn().expect("the binary runs"));
         let state = || nodes.json(&format!("group describe {group} --state"))[0]["state"].clone();
         assert!((0..POLLS_MAX).any(|_| state() == "Stable"), "no member joined {group}");
@@ -84,7 +89,7 @@ impl Member {
     }
 
     /// Sends SIGTERM so that the member leaves its group, and waits until it exits.
-    fn leave(mut self) {
+    pub fn leave(mut self) {
         let pid = self.0.id().to_string();
         assert!(std::process::Command::new("kill").args(["-TERM", &pid]).status().expect("kill runs").success());
         self.0.wait().expect("the consumer exits");

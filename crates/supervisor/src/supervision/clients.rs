@@ -4,7 +4,7 @@ use super::{Readiness, Supervisor};
 use crate::{SupervisorError, wait_until};
 use client::{
     Admin, Backoff, ClientError, Cluster, ErrorCode, NewTopic,
-    admin::{GroupDescription, MemberDescription, TransactionDescription, TransactionFilter},
+    admin::{GroupDescription, GroupType, MemberDescription, TransactionDescription, TransactionFilter},
 };
 use collections::SortedSet;
 use protocol::messages::{GroupId, LeaveGroupRequest, StrBytes, leave_group_request::MemberIdentity};
@@ -83,7 +83,7 @@ impl Supervisor {
     /// else all. LeaveGroup removes members of both protocols, as for `Admin.removeMembersFromConsumerGroup`.
     ///
     /// # Errors
-    /// The group does not exist, or has no such member.
+    /// The group does not exist, is a share group, or has no such member.
     pub async fn expire(&self, name: &str, member: Option<&str>) -> Result<Vec<String>, SupervisorError> {
         let is_selected = |one: &&MemberDescription| {
             let names = [Some(one.member_id.to_string()), one.instance_id.clone(), Some(one.client_id.clone())];
@@ -91,6 +91,11 @@ impl Supervisor {
         };
         let attempt = || async {
             let group = self.describe_group(name).await?;
+            if group.group_type == GroupType::Share {
+                let message =
+                    format!("{name} is a share group, whose members cannot be expired: pause the member instead");
+                return Err(SupervisorError::conflict(message));
+            }
             let members: Vec<_> = group.members.iter().filter(is_selected).collect();
             match (members.is_empty(), member) {
                 (true, Some(member)) => Err(SupervisorError::not_found(format!("{name} has no member {member}"))),

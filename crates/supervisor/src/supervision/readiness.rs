@@ -8,7 +8,7 @@ use crate::{NodeState, SupervisorError, wait_until};
 use client::{
     ClientError, Connection, Consumer, ConsumerOptions, ErrorCode, IsolationLevel, OffsetResetStrategy, PartitionIndex,
     PartitionName,
-    admin::{GroupDescription, GroupState},
+    admin::{GroupDescription, GroupState, GroupType},
 };
 use collections::{SortedMap, SortedSet};
 use protocol::messages::{
@@ -77,9 +77,15 @@ impl Supervisor {
                 _ => format!("the group {name}: {error}"),
             })?;
             check_members(&name, &group, wanted)?;
+            if group.group_type == GroupType::Share {
+                check_share_start(&client, &name, &group).await?;
+            }
             if wanted.caught_up {
                 let selected = wanted.topics.as_ref().map(|_| partitions.keys().cloned().collect());
-                check_lag(&client, &name, &group, selected).await?;
+                match group.group_type {
+                    GroupType::Share => check_share_lag(&client, &name, selected).await?,
+                    _ => check_lag(&client, &name, &group, selected).await?,
+                }
             }
         }
         Ok(())
@@ -197,6 +203,39 @@ fn check_members(name: &str, group: &GroupDescription, wanted: &Readiness) -> Re
         GroupState::Stable | GroupState::Empty => Ok(()),
         ref state => Err(format!("the group {name} is in the state {state}")),
     }
+}
+
+/// Checks that a share group has finished every record of the `selected` partitions, or else of its own.
+async fn check_share_lag(
+    client: &AdminClient,
+    name: &str,
+    selected: Option<SortedSet<PartitionName>>,
+) -> Result<(), String> {
+    let lags = share_lags(client, name).await?;
+    let partitions = selected.unwrap_or_else(|| lags.keys().cloned().collect());
+    match partitions.iter().find(|tp| lags.get(*tp) != Some(&Some(0))) {
+        Some(tp) => Err(format!("the group {name} has not finished the records of {tp}")),
+        None if partitions.is_empty() => Err(format!("the group {name} has no partitions")),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the members of a share group have fetched their partitions. A share group is stable before that, but by
+/// default it skips the records that precede its first fetch.
+async fn check_share_start(client: &AdminClient, name: &str, group: &GroupDescription) -> Result<(), String> {
+    if group.members.iter().any(|member| member.assignment.is_empty()) {
+        return Err(format!("a member of the group {name} has no partitions"));
+    }
+    let lags = share_lags(client, name).await?;
+    let mut assigned = group.members.iter().flat_map(|member| &member.assignment);
+    let unread = assigned.find(|tp| lags.get(*tp).is_none_or(Option::is_none));
+    unread.map_or(Ok(()), |tp| Err(format!("the group {name} has not started to read {tp}")))
+}
+
+async fn share_lags(client: &AdminClient, name: &str) -> Result<SortedMap<PartitionName, Option<i64>>, String> {
+    let mut offsets = client.admin.list_share_group_offsets(&SortedSet::from([name.to_owned()])).await;
+    let offsets = offsets.remove(name).transpose().map_err(|error| format!("the group {name}: {error}"))?;
+    Ok(offsets.into_iter().flatten().map(|(tp, offset)| (tp, offset.lag)).collect())
 }
 
 /// Checks that a group has committed every record of the `selected` partitions, or else of its own. Offsets cannot tell

@@ -10,7 +10,7 @@ use administration::{
     records::{self, RecordFilter},
     schema_registry::{DecodedRecord, RecordDecoder, RecordPart, UndecodedRecords},
 };
-use client::ConsumerRecord;
+use client::{ConsumerRecord, ShareRecord};
 use runtime::time;
 use std::io::{self, BufWriter, StdoutLock, Write};
 
@@ -48,12 +48,22 @@ impl<'a> RecordPrinter<'a> {
             let record = self.decoder.decode(record);
             self.warn(&record);
             if self.filter.is_none_or(|filter| record.matches(filter, &mut self.undecoded)) {
-                self.write(&record).map_err(stdout_error)?;
+                self.write(&record, None).map_err(stdout_error)?;
                 printed += 1;
             }
         }
         self.out.flush().map_err(stdout_error)?;
         Ok(printed)
+    }
+
+    /// Prints and flushes the records of a share group.
+    pub fn print_deliveries(&mut self, deliveries: &[ShareRecord]) -> Result<(), CliError> {
+        for delivery in deliveries {
+            let record = self.decoder.decode(&delivery.record);
+            self.warn(&record);
+            self.write(&record, Some(delivery.delivery_count)).map_err(stdout_error)?;
+        }
+        self.out.flush().map_err(stdout_error)
     }
 
     /// Fails if a search has left out records that it could not decode.
@@ -76,14 +86,17 @@ impl<'a> RecordPrinter<'a> {
         }
     }
 
-    fn write(&mut self, record: &DecodedRecord<'_>) -> io::Result<()> {
+    fn write(&mut self, record: &DecodedRecord<'_>, delivery_count: Option<i16>) -> io::Result<()> {
         let (arguments, out) = (self.arguments, &mut self.out);
         if arguments.output == OutputFormat::Json {
-            return records::write_json(record, out);
+            return records::write_json(record, delivery_count, out);
         }
         if arguments.verbose {
             let ConsumerRecord { topic, partition, offset, timestamp, headers, .. } = record.stored;
             write!(out, "{topic}/{partition}@{offset} {} ", time::format_wall(timestamp.0))?;
+            if let Some(count) = delivery_count {
+                write!(out, "(delivery {count}) ")?;
+            }
             for header in headers {
                 write!(
                     out,

@@ -9,7 +9,7 @@ use crate::{
 use administration::consumer_groups::{ConsumerGroupService, PartitionLag, by_topic};
 use client::{
     PartitionName,
-    admin::{GroupDescription, GroupState},
+    admin::{GroupDescription, GroupState, GroupType},
 };
 use collections::{SortedMap, SortedSet};
 use serde_json::{Value, json};
@@ -25,6 +25,9 @@ use std::time::Duration;
 /// no leader, or no assigned member.
 ///
 /// Every partition of the group's topics is listed. One without a committed offset lags by its whole log.
+///
+/// For a share group, CURRENT-OFFSET is the start offset, below which every record is finished, and LAG counts the
+/// unfinished offsets from there. Both are unknown until the first fetch. Use --members for the assignment.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --state\n  gregor \
          group describe billing --members -o json\n\n  Export the committed offsets for reset-offsets \
@@ -34,7 +37,7 @@ pub struct DescribeGroupsArgs {
     /// Groups to describe
     #[arg(required_unless_present = "all")]
     names: Vec<String>,
-    /// Describe all consumer groups
+    /// Describe all consumer groups and share groups
     #[arg(long, conflicts_with = "names")]
     all: bool,
     /// Show the members and their assigned partitions
@@ -55,7 +58,7 @@ impl DescribeGroupsArgs {
 
     /// Prints the groups that could be described, and fails if any could not.
     pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
-        let names = if self.all { groups.group_ids().await? } else { self.names.into_iter().collect() };
+        let names = if self.all { groups.group_ids(None).await? } else { self.names.into_iter().collect() };
         let (mut described, mut failures) = (GroupDescriptions::new(), Vec::new());
         for (group, outcome) in groups.admin.describe_groups(&names).await {
             match outcome {
@@ -85,9 +88,13 @@ async fn print_lags(
         lags.sort_by(|one, other| one.partition.cmp(&other.partition));
         let ages = groups.unread_ages(&lags).await;
         rows.extend(lags.iter().map(|lag| row(&group, lag, ages.get(&lag.partition))));
+        lags.iter().filter_map(PartitionLag::failure).for_each(|failure| eprintln!("group {group}: {failure}"));
         lagging.extend(lags.into_iter().filter(|lag| lag.lag() > Some(0)).map(|lag| lag.partition));
         match described[&group].state {
             GroupState::Empty => eprintln!("group {group} has no active members"),
+            GroupState::Stable if described[&group].group_type == GroupType::Share => {
+                eprintln!("group {group} is a share group, whose members share the partitions: see --members");
+            }
             GroupState::Stable | GroupState::Dead | GroupState::Other(_) => {}
             GroupState::PreparingRebalance
             | GroupState::CompletingRebalance
@@ -118,7 +125,7 @@ fn row(group: &str, lag: &PartitionLag, age: Option<&Duration>) -> Vec<Value> {
         group.into(),
         (&*lag.partition.topic).into(),
         lag.partition.partition.0.into(),
-        lag.committed.as_ref().map(|committed| committed.offset.0).into(),
+        lag.offset().map(|offset| offset.0).into(),
         lag.log_end.map(|end| end.0).into(),
         lag.lag().into(),
         age.map(|age| seconds(*age)).into(),

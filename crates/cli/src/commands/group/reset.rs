@@ -1,11 +1,11 @@
-//! `gregor group reset-offsets`: resets the committed offsets of a consumer group.
+//! `gregor group reset-offsets`: resets the committed offsets of a consumer group, or the start offsets of a share group.
 
 use crate::{
     output::{self, CliError, OutputFormat},
     session::{Access, Dependency, Session},
 };
 use administration::consumer_groups::{
-    ConsumerGroupService, PartitionReset, ResetScope, ResetTarget, TopicScope, parse_plan,
+    ConsumerGroupService, GroupKind, PartitionReset, ResetScope, ResetTarget, TopicScope, parse_plan,
 };
 use protocol::ids::{Offset, WallMillis};
 use serde_json::Value;
@@ -17,6 +17,8 @@ use std::path::PathBuf;
 /// created, so that its first members start at the given offsets. An offset outside the log is clamped to the log start
 /// or log end offset, and a time later than every record resolves to the log end offset. The REMARK column shows these
 /// adjustments.
+///
+/// For a share group, this sets the start offsets. Every record from there on is delivered again, even an accepted one.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor group reset-offsets billing --all-topics --to-earliest\n  gregor group reset-offsets billing --topic orders:0,1 --shift-by -100 --execute\n  gregor group reset-offsets billing --topic orders --to-datetime 2026-11-29T08:30:00.000 --execute\n  gregor group reset-offsets billing --from-file offsets.csv --execute"
@@ -28,6 +30,9 @@ pub struct ResetOffsetsArgs {
     scope: ResetScopeArgs,
     #[command(flatten)]
     target: ResetTargetArgs,
+    /// Create a share group instead of a consumer group, if the group does not exist
+    #[arg(long)]
+    share: bool,
     /// Print the plan without applying it (the default)
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
@@ -128,10 +133,10 @@ impl ResetOffsetsArgs {
                 session.require_topic(&topic.topic, None).await?;
             }
         }
-        groups.check_empty(&self.group).await?;
-        let plan = groups.plan(&self.group, &scope, &target).await?;
+        let kind = groups.check_empty(&self.group, self.share.then_some(GroupKind::Share)).await?;
+        let plan = groups.plan(&self.group, kind, &scope, &target).await?;
         if self.execute {
-            groups.commit_plan(&self.group, &plan).await?;
+            groups.commit_plan(&self.group, kind, &plan).await?;
         }
         let rows: Vec<Vec<Value>> = plan.iter().map(|reset| row(&self.group, reset)).collect();
         output::print_rows(format, &["GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "REMARK"], &rows)?;

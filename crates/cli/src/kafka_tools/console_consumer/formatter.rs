@@ -21,6 +21,7 @@ pub struct MessageFormatter {
     timestamp: bool,
     partition: bool,
     offset: bool,
+    delivery: bool,
     epoch: bool,
     headers: bool,
     key: bool,
@@ -39,6 +40,7 @@ impl Default for MessageFormatter {
             timestamp: false,
             partition: false,
             offset: false,
+            delivery: false,
             epoch: false,
             headers: false,
             key: false,
@@ -79,6 +81,7 @@ impl MessageFormatter {
             "print.timestamp" => self.timestamp = is_true,
             "print.partition" => self.partition = is_true,
             "print.offset" => self.offset = is_true,
+            "print.delivery" => self.delivery = is_true,
             "print.epoch" => self.epoch = is_true,
             "print.headers" => self.headers = is_true,
             "print.key" => self.key = is_true,
@@ -98,7 +101,7 @@ impl MessageFormatter {
     ///
     /// # Errors
     /// The write fails.
-    pub fn write(&self, record: &ConsumerRecord, out: &mut impl Write) -> io::Result<()> {
+    pub fn write(&self, record: &ConsumerRecord, delivery_count: Option<i16>, out: &mut impl Write) -> io::Result<()> {
         let mut parts: Vec<Vec<u8>> = Vec::new();
         if self.timestamp {
             let kind = match record.timestamp_type {
@@ -112,6 +115,7 @@ impl MessageFormatter {
         let numbers = [
             (self.partition, format!("Partition:{}", record.partition)),
             (self.offset, format!("Offset:{}", record.offset)),
+            (self.delivery, delivery_count.map_or("Delivery:NOT_PRESENT".to_owned(), |it| format!("Delivery:{it}"))),
             (self.epoch, format!("Epoch:{}", record.leader_epoch)),
         ];
         parts.extend(numbers.into_iter().filter(|(enabled, _)| *enabled).map(|(_, text)| text.into_bytes()));
@@ -190,7 +194,7 @@ mod tests {
             headers,
         };
         let mut out = Vec::new();
-        formatter.write(&record, &mut out).expect("in-memory write");
+        formatter.write(&record, None, &mut out).expect("in-memory write");
         String::from_utf8(out).expect("valid UTF-8")
     }
 

@@ -1,23 +1,37 @@
 //! `kafka-consumer-groups --describe`: prints the offsets, members or state of groups in Kafka's table layout.
 
-use super::{COLUMN_MIN, MISSING, client_error, column_width, format_table, selected_groups};
+use super::{COLUMN_MIN, MISSING, client_error, column_width, command_error, format_table, selected_groups};
 use crate::{
     kafka_tools::options::ToolOptions,
     output::{CliError, comma_list},
 };
-use administration::consumer_groups::{ConsumerGroupService, PartitionLag, by_topic};
+use administration::consumer_groups::{ConsumerGroupService, GroupKind, PartitionLag, by_topic};
 use client::{
     PartitionName,
     admin::{ClusterDescription, GroupDescription, GroupState, MemberDescription},
 };
 use collections::{SortedMap, SortedSet};
 
-pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
-    let names = selected_groups(groups, options).await?;
+/// Describes the selected groups, which must all be of this kind.
+pub(super) async fn described_groups(
+    groups: &ConsumerGroupService,
+    kind: GroupKind,
+    options: &ToolOptions,
+) -> Result<SortedMap<String, GroupDescription>, CliError> {
+    let names = selected_groups(groups, kind, options).await?;
     let mut described = SortedMap::new();
     for (group, result) in groups.admin.describe_groups(&names).await {
-        described.insert(group, result.map_err(|error| client_error(&error))?);
+        let description = result.map_err(|error| client_error(kind, &error))?;
+        if GroupKind::of(&description) != kind {
+            return Err(command_error(kind, &format!("Group {group} is not a {kind}.")));
+        }
+        described.insert(group, description);
     }
+    Ok(described)
+}
+
+pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
+    let described = described_groups(groups, GroupKind::Consumer, options).await?;
     let is_verbose = options.has("--verbose");
     if options.has("--members") {
         for (group, description) in &described {
@@ -25,13 +39,16 @@ pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) ->
             print!("{}", members(group, &description.members, description, is_verbose));
         }
     } else if options.has("--state") {
-        let cluster = groups.admin.describe_cluster().await.map_err(|error| client_error(&error))?;
+        let cluster =
+            groups.admin.describe_cluster().await.map_err(|error| client_error(GroupKind::Consumer, &error))?;
         for (group, description) in &described {
             print_state_notice(group, description);
             print!("{}", state(group, description, &cluster, is_verbose));
         }
     } else {
-        for (group, mut rows) in groups.lags(&described).await.map_err(|error| client_error(&error))? {
+        for (group, mut rows) in
+            groups.lags(&described).await.map_err(|error| client_error(GroupKind::Consumer, &error))?
+        {
             // Kafka's tool has no other rows.
             rows.retain(|row| row.committed.is_some() || row.member.is_some());
             print_state_notice(&group, &described[&group]);
@@ -53,12 +70,12 @@ fn print_state_notice(group: &str, description: &GroupDescription) {
     }
 }
 
-fn or_missing<T: ToString>(value: Option<T>) -> String {
+pub(super) fn or_missing<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
 /// Returns the width of column `at`: that of its longest cell, and at least `min`.
-fn width_of(rows: &[Vec<String>], at: usize, min: usize) -> usize {
+pub(super) fn width_of(rows: &[Vec<String>], at: usize, min: usize) -> usize {
     column_width(rows.iter().map(|row| row[at].as_str()), min)
 }
 
@@ -106,7 +123,7 @@ fn offsets(group: &str, rows: &[PartitionLag], is_verbose: bool) -> String {
 }
 
 /// Formats an assignment as `orders:0,1;payments:2`, or as a dash if it is empty.
-fn assignment(partitions: &SortedSet<PartitionName>) -> String {
+pub(super) fn assignment(partitions: &SortedSet<PartitionName>) -> String {
     let topic = |(topic, indexes): (&str, Vec<i32>)| format!("{topic}:{}", comma_list(&indexes));
     let topics: Vec<String> = by_topic(partitions).into_iter().map(topic).collect();
     if topics.is_empty() { MISSING.to_owned() } else { topics.join(";") }
@@ -153,10 +170,14 @@ fn members(group: &str, members: &[MemberDescription], description: &GroupDescri
     format_table(&headings, &widths, &rows)
 }
 
-fn state(group: &str, description: &GroupDescription, cluster: &ClusterDescription, is_verbose: bool) -> String {
+pub(super) fn coordinator(description: &GroupDescription, cluster: &ClusterDescription) -> String {
     let broker = cluster.brokers.iter().find(|broker| broker.broker_id == description.coordinator);
     let address = broker.map_or_else(|| MISSING.to_owned(), |broker| format!("{}:{}", broker.host, broker.port));
-    let coordinator = format!("{address}  ({})", description.coordinator);
+    format!("{address}  ({})", description.coordinator)
+}
+
+fn state(group: &str, description: &GroupDescription, cluster: &ClusterDescription, is_verbose: bool) -> String {
+    let coordinator = coordinator(description, cluster);
     let assignor = if description.assignor.is_empty() { MISSING } else { &description.assignor };
     let mut row = vec![group.to_owned(), coordinator, assignor.to_owned(), description.state.to_string()];
     let mut headings = vec!["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE"];
@@ -214,11 +235,19 @@ mod tests {
             PartitionLag {
                 partition: orders(0),
                 committed: Some(committed),
+                share: None,
                 log_start: None,
                 log_end: Some(Offset(5)),
                 member: Some(member().into()),
             },
-            PartitionLag { partition: orders(1), committed: None, log_start: None, log_end: None, member: None },
+            PartitionLag {
+                partition: orders(1),
+                committed: None,
+                share: None,
+                log_start: None,
+                log_end: None,
+                member: None,
+            },
         ];
         let expected = "\nGROUP           TOPIC           PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG             \
                         CONSUMER-ID     HOST            CLIENT-ID\n\

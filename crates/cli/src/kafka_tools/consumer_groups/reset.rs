@@ -1,4 +1,4 @@
-//! `kafka-consumer-groups --reset-offsets`: plans, commits and prints an offset reset.
+//! `--reset-offsets` of `kafka-consumer-groups` and `kafka-share-groups`: plans, commits and prints an offset reset.
 
 use super::{COLUMN_MIN, client_error, column_width, command_error, format_table, selected_groups, topics};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     properties,
 };
 use administration::consumer_groups::{
-    ConsumerGroupService, OffsetAdjustment, PartitionReset, ResetError, ResetScope, ResetTarget, parse_plan,
+    ConsumerGroupService, GroupKind, OffsetAdjustment, PartitionReset, ResetError, ResetScope, ResetTarget, parse_plan,
 };
 use administration::times;
 use protocol::ids::Offset;
@@ -29,7 +29,7 @@ const NO_EXECUTE: &str = "WARN: No action will be performed as the --execute opt
 /// The maximum length of an unquoted CSV field, as in Kafka's CSV writer.
 const UNQUOTED_LEN_MAX: usize = 24;
 
-pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
+pub(super) async fn run(groups: &ConsumerGroupService, kind: GroupKind, options: &ToolOptions) -> Result<(), CliError> {
     let (scope, option) = (scope(options)?, target_option(options)?);
     if options.has("--dry-run") && options.has("--execute") {
         return Err(CliError::new("Option [reset-offsets] only accepts one of [execute] and [dry-run]"));
@@ -38,20 +38,23 @@ pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) ->
         eprintln!("{NO_EXECUTE}");
     }
     let (mut resets, mut errors) = (Vec::new(), Vec::new());
-    for group in selected_groups(groups, options).await? {
-        let target = target(options, option, &group)?;
+    for group in selected_groups(groups, kind, options).await? {
+        let target = target(options, option, kind, &group)?;
         if matches!(&target, ResetTarget::Plan(plan) if plan.is_empty()) {
             errors.push(format!("\nError: No reset plan for group {group} found."));
             continue;
         }
-        match reset(groups, &group, &scope, &target, options.has("--execute")).await {
+        match reset(groups, &group, kind, &scope, &target, options.has("--execute")).await {
             Ok(plan) => resets.push((group, plan)),
+            Err(ResetError::HasMembers { group, .. }) if kind == GroupKind::Share => {
+                errors.push(format!("Share group '{group}' is not empty."));
+            }
             Err(ResetError::HasMembers { group, state }) => errors.push(format!(
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
             )),
             Err(error) => {
                 // Do not return yet: the table must show the groups that were already reset.
-                errors.push(reset_error(&error).message);
+                errors.push(reset_error(kind, &error).message);
                 break;
             }
         }
@@ -69,19 +72,20 @@ pub(super) async fn run(groups: &ConsumerGroupService, options: &ToolOptions) ->
 async fn reset(
     groups: &ConsumerGroupService,
     group: &str,
+    kind: GroupKind,
     scope: &ResetScope,
     target: &ResetTarget,
     is_executed: bool,
 ) -> Result<Vec<PartitionReset>, ResetError> {
-    groups.check_empty(group).await?;
-    let plan = match groups.plan(group, scope, target).await {
+    groups.check_empty(group, Some(kind)).await?;
+    let plan = match groups.plan(group, kind, scope, target).await {
         // With --all-topics, a group without committed offsets has an empty plan.
         Err(ResetError::NoCommittedOffsets(_)) => Vec::new(),
         planned => planned?,
     };
     plan.iter().for_each(print_warning);
     if is_executed {
-        groups.commit_plan(group, &plan).await?;
+        groups.commit_plan(group, kind, &plan).await?;
     }
     Ok(plan)
 }
@@ -112,13 +116,13 @@ fn target_option(options: &ToolOptions) -> Result<&'static str, CliError> {
     }
 }
 
-fn target(options: &ToolOptions, option: &str, group: &str) -> Result<ResetTarget, CliError> {
+fn target(options: &ToolOptions, option: &str, kind: GroupKind, group: &str) -> Result<ResetTarget, CliError> {
     let value = options.get(option).unwrap_or_default();
     Ok(match option {
         "--to-offset" => ResetTarget::Offset(Offset(options.number("--to-offset")?.unwrap_or_default())),
         "--shift-by" => ResetTarget::Shift(options.number("--shift-by")?.unwrap_or_default()),
         "--to-datetime" | "--by-duration" => {
-            ResetTarget::Time(times::parse(value).map_err(|error| command_error(&error))?)
+            ResetTarget::Time(times::parse(value).map_err(|error| command_error(kind, &error))?)
         }
         "--to-earliest" => ResetTarget::Earliest,
         "--to-latest" => ResetTarget::Latest,
@@ -126,31 +130,36 @@ fn target(options: &ToolOptions, option: &str, group: &str) -> Result<ResetTarge
         _ => {
             let text = properties::read_text(Path::new(value))?;
             if options.all("--group").count() != 1 && text.lines().any(|line| line.split(',').count() == 3) {
-                return Err(command_error(&format!(
-                    "{value}: a plan for several groups needs GROUP,TOPIC,PARTITION,OFFSET"
-                )));
+                return Err(command_error(
+                    kind,
+                    &format!("{value}: a plan for several groups needs GROUP,TOPIC,PARTITION,OFFSET"),
+                ));
             }
-            ResetTarget::Plan(parse_plan(&text, group).map_err(|error| command_error(&format!("{value}: {error}")))?)
+            ResetTarget::Plan(
+                parse_plan(&text, group).map_err(|error| command_error(kind, &format!("{value}: {error}")))?,
+            )
         }
     })
 }
 
-fn reset_error(error: &ResetError) -> CliError {
+fn reset_error(kind: GroupKind, error: &ResetError) -> CliError {
     match error {
         ResetError::UnknownPartitions(absent) => {
-            command_error(&format!("The partitions \"{}\" do not exist", comma_list(absent)))
+            command_error(kind, &format!("The partitions \"{}\" do not exist", comma_list(absent)))
         }
         ResetError::NoLeaders(leaderless) => {
-            command_error(&format!("The partitions \"{}\" have no leader", comma_list(leaderless)))
+            command_error(kind, &format!("The partitions \"{}\" have no leader", comma_list(leaderless)))
         }
-        ResetError::NoOffsetToShift(partition) => command_error(&format!(
-            "Cannot shift offset for partition {partition} since there is no current committed offset"
-        )),
-        ResetError::CommitRejected { error, .. } => command_error(&broker_message(error)),
-        ResetError::Client(error) => client_error(error),
-        ResetError::HasMembers { .. } | ResetError::UnknownTopic(_) | ResetError::NoCommittedOffsets(_) => {
-            command_error(&error.to_string())
-        }
+        ResetError::NoOffsetToShift(partition) => command_error(
+            kind,
+            &format!("Cannot shift offset for partition {partition} since there is no current committed offset"),
+        ),
+        ResetError::CommitRejected { error, .. } => command_error(kind, &broker_message(error)),
+        ResetError::Client(error) => client_error(kind, error),
+        ResetError::HasMembers { .. }
+        | ResetError::WrongKind(..)
+        | ResetError::UnknownTopic(_)
+        | ResetError::NoCommittedOffsets(_) => command_error(kind, &error.to_string()),
     }
 }
 

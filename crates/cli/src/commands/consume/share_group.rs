@@ -1,0 +1,75 @@
+//! `gregor consume --share-group`: prints and acknowledges records as a member of a share group.
+
+use super::{
+    CLOSE_TIMEOUT, Condition, ConsumeArgs, IsolationArg, JOINING_CLOSE_TIMEOUT, RecordPrinter, has_connection,
+};
+use crate::{
+    output::CliError,
+    session::{Access, Activity, Dependency, Session},
+    share_reader::ShareReader,
+};
+use client::AcknowledgeType;
+use runtime::task;
+
+/// The acknowledgement of each printed record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum AcknowledgeArg {
+    /// The record is finished
+    Accept,
+    /// The record is delivered again, until the delivery limit gives it up
+    Release,
+    /// The record is given up, and goes to the group's dead-letter topic if it has one
+    Reject,
+}
+
+impl ConsumeArgs {
+    /// Rejects the options that only the configuration of a share group can set.
+    pub(super) fn check_share_options(&self) -> Result<(), CliError> {
+        let Some(group) = &self.share_group else { return Ok(()) };
+        let (option, config) = match (self.from_beginning, self.isolation) {
+            (true, _) => ("--from-beginning", "share.auto.offset.reset=earliest"),
+            (_, IsolationArg::ReadCommitted) => ("--isolation", "share.isolation.level=read_committed"),
+            (false, IsolationArg::ReadUncommitted) => return Ok(()),
+        };
+        Err(CliError::usage(format!(
+            "{option} does not apply to one member of a share group: run `gregor config set {config} --group {group}`"
+        )))
+    }
+
+    /// Consumes until the record limit or a termination signal.
+    pub(super) async fn consume_in_share_group(&self, session: &Session, group: &str) -> Result<(), CliError> {
+        let kind = match self.acknowledge {
+            AcknowledgeArg::Accept => AcknowledgeType::Accept,
+            AcknowledgeArg::Release => AcknowledgeType::Release,
+            AcknowledgeArg::Reject => AcknowledgeType::Reject,
+        };
+        let mut printer = RecordPrinter::new(self, session, None)?;
+        let options = ShareReader::options(group, self.max_records.is_some());
+        let reader = ShareReader::new(session.cluster.clone(), options, &self.topic, kind);
+        let (joining, fetching) = (Activity::default(), Activity::default());
+        let work = async {
+            let (mut is_member, mut is_served) = (Condition::new(&joining), Condition::new(&fetching));
+            let mut remaining = self.max_records.unwrap_or(u64::MAX);
+            while remaining > 0 {
+                let records = reader.poll(remaining).await?;
+                // Every member of a share group gets a partition.
+                let assignment = reader.consumer.assignment();
+                is_member.set(!assignment.is_empty());
+                is_served.set(!records.is_empty() || assignment.iter().all(|tp| has_connection(session, tp)));
+                printer.print_deliveries(&records)?;
+                reader.acknowledge(&records).await?;
+                remaining -= records.len() as u64;
+            }
+            Ok(())
+        };
+        let (leaders, coordinator) = (self.dependency(), Dependency::Groups(vec![group.to_owned()], Access::Read));
+        let work = session.watch_stream(&leaders, &fetching, work);
+        let result = runtime::select! {
+            result = session.watch_stream(&coordinator, &joining, work) => result,
+            result = task::termination_requested() => result.map_err(CliError::from),
+        };
+        let cannot_join = result.is_err() && reader.consumer.assignment().is_empty();
+        reader.close(if cannot_join { JOINING_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT }).await;
+        result
+    }
+}
