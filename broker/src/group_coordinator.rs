@@ -6,6 +6,7 @@
 
 pub(crate) mod regex_matcher;
 mod shard;
+pub(crate) mod share_state;
 mod timeouts;
 mod topic_regex;
 mod topics;
@@ -15,6 +16,7 @@ pub use protocol::{coordinator::partition_for, topic_name::OFFSETS_TOPIC};
 
 use crate::coordinator::{CoordinatorRuntime, Shard};
 use crate::replica_manager::ReplicaManager;
+use crate::share_coordinator::persister::SharePersister;
 use collections::SortedSet;
 use groups::{
     assignors::Assignor,
@@ -23,15 +25,19 @@ use groups::{
     ids::TopicName,
     migration::MigrationPolicy,
     shard::{GroupCoordinatorConfig, GroupShard},
+    share::ShareMembershipConfig,
 };
 use metadata::{
-    config::Properties,
+    config::{Properties, share::ShareGroupConfig},
     delta::MetadataChanges,
     image::{Image, TopicImage},
     record::ConfigResource,
 };
 use protocol::{error_code::ErrorCode, ids::BrokerId};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use timeouts::TimeoutLimits;
 
 /// The group coordinator's part of the broker configuration.
@@ -44,11 +50,14 @@ pub struct CoordinatorConfig {
     /// The size of each read while a shard loads, in bytes: `offsets.load.buffer.size`.
     pub load_bytes: usize,
     timeout_limits: TimeoutLimits,
+    properties: Properties,
+    /// Lets the tasks that a shard starts find it again.
+    coordinator: Weak<GroupCoordinator>,
 }
 
 impl CoordinatorConfig {
     /// Reads the values from the static broker configuration.
-    pub fn new(properties: &Properties) -> Self {
+    fn new(properties: &Properties, coordinator: Weak<GroupCoordinator>) -> Self {
         let minutes = properties.int("offsets.retention.minutes");
         let groups = GroupCoordinatorConfig {
             classic: classic::ClassicGroupConfig {
@@ -75,7 +84,17 @@ impl CoordinatorConfig {
             consumer_groups,
             load_bytes: usize::try_from(properties.int("offsets.load.buffer.size")).unwrap_or(1),
             timeout_limits: TimeoutLimits::new(properties),
+            properties: properties.clone(),
+            coordinator,
         }
+    }
+
+    /// Returns the configuration of a share group's membership, with the group's overrides.
+    pub fn share_membership(&self, image: &Image, group: &str) -> ShareMembershipConfig {
+        let ShareGroupConfig { session_timeout, heartbeat_interval, assignment_interval, .. } =
+            ShareGroupConfig::of(image, &self.properties, group);
+        let size_max = usize::try_from(self.properties.int("group.share.max.size")).unwrap_or(usize::MAX);
+        ShareMembershipConfig { session_timeout, heartbeat_interval, assignment_interval, size_max }
     }
 }
 
@@ -101,13 +120,22 @@ fn record_bytes_max(properties: &Properties) -> usize {
 /// The group coordinator: one shard for each `__consumer_offsets` partition that this broker leads.
 pub struct GroupCoordinator {
     shards: CoordinatorRuntime<GroupShard>,
+    share_persister: Arc<SharePersister>,
 }
 
 impl GroupCoordinator {
     /// Creates a coordinator without shards.
-    pub fn new(node_id: BrokerId, config: CoordinatorConfig, partitions: Arc<ReplicaManager>) -> Self {
-        let load_bytes = config.load_bytes;
-        Self { shards: CoordinatorRuntime::new(node_id, config, load_bytes, partitions) }
+    pub fn new(
+        node_id: BrokerId,
+        properties: &Properties,
+        partitions: Arc<ReplicaManager>,
+        share_persister: Arc<SharePersister>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|coordinator| {
+            let config = CoordinatorConfig::new(properties, coordinator.clone());
+            let load_bytes = config.load_bytes;
+            Self { shards: CoordinatorRuntime::new(node_id, config, load_bytes, partitions), share_persister }
+        })
     }
 
     /// Returns the configuration that the coordinator was started with.

@@ -10,6 +10,7 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod auto_creation;
@@ -25,6 +26,7 @@ mod create_topics;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_offsets;
 mod delete_topics;
 mod describe_acls;
 mod describe_client_quotas;
@@ -35,6 +37,7 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
@@ -70,6 +73,8 @@ mod remove_raft_voter;
 mod replica_read;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod share_group_describe;
+mod share_group_heartbeat;
 mod share_state;
 mod sync_group;
 mod txn_offset_commit;
@@ -84,7 +89,7 @@ use crate::{
     config::{BrokerConfig, ServerConfig},
     controller_link::ControllerLink,
     fetch_sessions::FetchSessionCache,
-    group_coordinator::{CoordinatorConfig, GroupCoordinator},
+    group_coordinator::GroupCoordinator,
     inter_broker::InterBrokerClient,
     lifecycle::BrokerLifecycle,
     metadata_cache::MetadataCache,
@@ -198,8 +203,7 @@ impl Services {
         let share_persister = Arc::new(SharePersister::new(&brokers, &metadata, &share_coordinator, &auto_creation));
         let dead_letters =
             Arc::new(DeadLetterWriter::new(&brokers, properties, &metadata, &partitions, &auto_creation));
-        let coordinator =
-            Arc::new(GroupCoordinator::new(node_id, CoordinatorConfig::new(properties), partitions.clone()));
+        let coordinator = GroupCoordinator::new(node_id, properties, partitions.clone(), share_persister.clone());
         let marker_writer = MarkerWriter::new(partitions.clone(), coordinator.clone());
         let markers = MarkerSender::new(&brokers, metadata.clone(), marker_writer.clone());
         let transactions = TransactionCoordinator::new(node_id, properties, partitions.clone(), markers);

@@ -29,6 +29,7 @@ pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partiti
     share_state(out, services)?;
     topics(out, &replicas)?;
     replica_manager(out, &counts, &image, &replicas)?;
+    groups(out, services)?;
     transactions(out, services, &replicas)?;
     held_by_clients(out, &services.partitions)?;
     cleaner(out, &services.partitions, &replicas)?;
@@ -168,6 +169,17 @@ fn replica_manager(
         "Offset of the next metadata record that this broker will apply",
         image.offset().0,
     )
+}
+
+/// Writes the numbers of groups in the loaded shards.
+fn groups(out: &mut MetricWriter<'_>, services: &Services) -> fmt::Result {
+    let mut counts: SortedMap<_, usize> = SortedMap::new();
+    for shard in services.coordinator.all() {
+        for group in shard.read_without_waiting(|groups, _| groups.list()).unwrap_or_default() {
+            *counts.entry([("type", group.group_type.name()), ("state", group.state)]).or_default() += 1;
+        }
+    }
+    out.gauges("gregor_groups", "Groups that this broker coordinates, by type and state", counts)
 }
 
 /// Writes the metrics of this broker as a transaction coordinator, and as the leader of partitions in transactions.

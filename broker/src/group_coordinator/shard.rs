@@ -1,13 +1,13 @@
 //! The groups of one `__consumer_offsets` partition as a shard of the coordinator runtime: how they are loaded, which
 //! records are atomic, and how metadata changes reach them.
 
-use super::{CoordinatorConfig, OFFSETS_TOPIC, partition_for, topics::ClusterTopics};
+use super::{CoordinatorConfig, OFFSETS_TOPIC, partition_for, share_state, topics::ClusterTopics};
 use crate::coordinator::{CoordinatorShard, Shard, ShardContext, ShardEffects};
 use crate::event::ReplicaEvent;
 use bytes::Bytes;
 use collections::SortedSet;
 use groups::{
-    record::Record,
+    record::{Record, ShareRecord},
     shard::{DelayedResponse, GroupShard},
 };
 use metadata::record::ConfigResource;
@@ -88,7 +88,14 @@ impl CoordinatorShard for GroupShard {
         groups.loaded(clock);
         let tombstones = groups.remove_deleted_topics(&SortedSet::new(), &topics(context));
         if !tombstones.is_empty() {
-            tracing::warn!(partition = %tp, offsets = tombstones.len(), "group coordinator deletes offsets of deleted topics");
+            tracing::warn!(partition = %tp, records = tombstones.len(), "group coordinator deletes offsets of deleted topics");
+        }
+        for group in groups.share_group_ids() {
+            let pending = groups.pending_state_epochs(group);
+            sometimes!(!pending.is_empty(), "group coordinator loads an unconfirmed change of share state");
+            for epoch in runtime::mutated!("share-initialization-not-resumed", pending, SortedSet::new()) {
+                share_state::start(context, group, epoch);
+            }
         }
         (groups, tombstones)
     }
@@ -123,6 +130,11 @@ impl CoordinatorShard for GroupShard {
             end: offsets.end,
             records: records.into(),
         });
+        for record in records {
+            if let Record::Share { group, record: ShareRecord::LastStateEpoch(epoch) } = record {
+                share_state::start(context, group, *epoch);
+            }
+        }
     }
 
     fn apply(&mut self, _start: Offset, record: &Record) {
@@ -149,7 +161,7 @@ impl CoordinatorShard for GroupShard {
         GroupShard::expire(self, clock, &topics(context))
     }
 
-    /// Consumer group heartbeats are rejected meanwhile, so the sessions must not expire.
+    /// The heartbeats of consumer groups and share groups are rejected meanwhile, so the sessions must not expire.
     fn on_timers_postponed(&mut self, clock: CoordinatorTime) {
         self.restart_consumer_sessions(clock.now);
     }
@@ -170,6 +182,7 @@ fn topics(context: &ShardContext<GroupShard>) -> ClusterTopics<'_> {
 /// image reaches them through [`super::GroupCoordinator::apply`].
 fn configure_groups(groups: &mut GroupShard, context: &ShardContext<GroupShard>) {
     let image = context.partitions.context().image.get();
+    groups.configure_share_groups(&|group| context.config.share_membership(&image, group).session_timeout);
     let partitions = image.topic(context.tp.topic_id).map_or(0, |topic| topic.partition_count());
     for (resource, _) in image.configs.iter() {
         if let ConfigResource::Group(group) = resource

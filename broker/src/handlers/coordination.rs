@@ -2,9 +2,10 @@
 
 use super::{Services, context::RequestContext};
 use crate::coordinator::{Shard, UncommittedResult};
-use groups::shard::GroupShard;
+use groups::{shard::GroupShard, share::ShareGroupError};
 use protocol::{
     error_code::ErrorCode,
+    error_message,
     ids::ProducerEpoch,
     messages::{StrBytes, WireProducerId},
     transaction::ProducerIdAndEpoch,
@@ -52,6 +53,31 @@ pub(super) async fn committed<T>(services: &Services, pending: UncommittedResult
     let (result, barrier) = pending?;
     barrier.committed(time::now() + services.server_config.offsets_commit_timeout).await?;
     Ok(result)
+}
+
+/// Checks that `share.version` enables share groups.
+///
+/// # Errors
+/// `UNSUPPORTED_VERSION` if it does not (`KafkaApis.isShareGroupProtocolEnabled`).
+pub(super) fn require_share_groups(services: &Services) -> Result<(), ErrorCode> {
+    if services.metadata.image().features.has_share_groups() { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
+}
+
+/// Waits until a committed reset or deletion of a share group has taken effect.
+///
+/// # Errors
+/// Those of [`Shard::share_changes_confirmed`].
+pub(super) async fn share_change_confirmed(
+    services: &Services,
+    shard: &Shard<GroupShard>,
+    group: &str,
+) -> Result<(), ErrorCode> {
+    shard.share_changes_confirmed(group, time::now() + services.server_config.offsets_commit_timeout).await
+}
+
+/// Returns the error code and the error message for a response.
+pub(super) fn share_error(error: &ShareGroupError) -> (i16, Option<StrBytes>) {
+    (error.code().code(), Some(error_message::truncated(&error.to_string())))
 }
 
 /// Returns the client's host in Kafka's format: `/10.0.0.7`.

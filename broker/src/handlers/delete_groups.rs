@@ -1,9 +1,9 @@
-//! DeleteGroups (42): deletes empty groups and their committed offsets (KIP-229).
+//! DeleteGroups (42): deletes empty groups and their committed offsets (KIP-229) or share state (KIP-932).
 
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
-    coordination::{committed, shard_for},
+    coordination::{committed, shard_for, share_change_confirmed},
 };
 use protocol::{
     error_code::ErrorCode,
@@ -33,5 +33,10 @@ pub(super) fn handle(
 
 async fn delete(services: &Services, context: &RequestContext, group: &GroupId) -> Result<(), ErrorCode> {
     let shard = shard_for(services, context, AclOperation::Delete, group.as_str())?;
-    committed(services, shard.execute_write(|groups, _| groups.delete(group.as_str()))).await?
+    let pending = shard.execute_write(|groups, _| {
+        let (result, effects) = groups.delete(group.as_str());
+        (result.map(|()| groups.is_share_group(group.as_str())), effects)
+    });
+    let is_share_group = committed(services, pending).await??;
+    if is_share_group { share_change_confirmed(services, &shard, group.as_str()).await } else { Ok(()) }
 }

@@ -1,4 +1,4 @@
-//! Pure. Server-side partition assignors of the consumer protocol (KIP-848).
+//! Pure. Server-side partition assignors of the consumer protocol (KIP-848). `simple` is that of share groups.
 //!
 //! An assignor takes each member's subscription and previous target assignment, and returns the new target assignment.
 //! It never looks at current assignments: `consumer::reconcile` moves members to their targets so that no partition has
@@ -6,6 +6,7 @@
 
 mod heterogeneous;
 mod range;
+pub(crate) mod simple;
 mod uniform;
 
 #[cfg(test)]

@@ -55,13 +55,22 @@ pub use timers::MemberTimeout;
 pub use topics::{InvalidRegex, TopicSpec, Topics};
 pub(crate) use upgrade::upgrade_records;
 
+// The parts that share groups have in common with consumer groups.
+pub(crate) use {
+    describe::with_names,
+    heartbeat::updated,
+    request::is_blank,
+    state::set,
+    timers::MemberTimers,
+    topics::{existing, metadata_hash},
+};
+
 use crate::assignors::Assignor;
 use crate::ids::{GroupId, MemberId, TopicName};
 use crate::record::Record;
 use collections::SortedSet;
 use protocol::ids::{MonotonicMillis, WallMillis};
 use std::time::Duration;
-use timers::MemberTimers;
 use uuid::Uuid;
 
 /// The configuration of a consumer group.
@@ -167,6 +176,7 @@ impl ConsumerGroup {
             | Record::RegularExpression { .. }
             | Record::PartitionMetadata { .. }
             | Record::ClassicGroup { .. }
+            | Record::Share { .. }
             | Record::Offset { .. } => {}
         }
     }

@@ -9,8 +9,10 @@ use collections::{SortedMap, SortedSet};
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
 
 mod codec;
+mod share;
 
 pub use protocol::coordinator::wire::RecordError;
+pub use share::{ShareAssignmentValue, ShareRecord, ShareTopic, ShareTopicsValue};
 
 /// The group id in the key of [`Record::no_op`].
 const NO_OP_GROUP: &str = "__no_op";
@@ -97,6 +99,13 @@ pub enum Record {
         /// The matching topics.
         value: Option<RegularExpressionValue>,
     },
+    /// A record of a share group.
+    Share {
+        /// The group that the record belongs to.
+        group: GroupId,
+        /// The rest of the key, and the value.
+        record: ShareRecord,
+    },
 }
 
 #[instrumentation::mutate]
@@ -123,7 +132,8 @@ impl Record {
             | Self::TargetEpoch { group, .. }
             | Self::TargetAssignment { group, .. }
             | Self::CurrentAssignment { group, .. }
-            | Self::RegularExpression { group, .. } => group,
+            | Self::RegularExpression { group, .. }
+            | Self::Share { group, .. } => group,
         }
     }
 
@@ -135,6 +145,7 @@ impl Record {
             | Self::TargetAssignment { member, .. }
             | Self::CurrentAssignment { member, .. } => member,
             Self::RegularExpression { regex, .. } => regex,
+            Self::Share { record, .. } => record.member().map_or("", |member| member),
             Self::ClassicGroup { .. }
             | Self::ConsumerGroup { .. }
             | Self::PartitionMetadata { .. }
@@ -210,7 +221,7 @@ pub struct ConsumerGroupValue {
     pub empty_since: Option<WallMillis>,
 }
 
-/// The metadata and subscription of a consumer group member.
+/// The metadata and subscription of a member of a consumer group or a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberValue {
     /// The `group.instance.id` of a static member.

@@ -10,6 +10,7 @@ mod migration;
 mod modern;
 mod offset_commit;
 mod replayed;
+mod share;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -21,6 +22,7 @@ pub use group::{Group, GroupListing, GroupType};
 pub use offset_commit::{Committer, PartitionCommit};
 pub use protocol::coordinator::CoordinatorTime;
 pub use replayed::ReplayedState;
+pub use share::ShareResult;
 
 use crate::{
     classic::{self, ClassicGroup, JoinResponse, SyncResponse},
@@ -30,12 +32,15 @@ use crate::{
     migration::MigrationPolicy,
     offsets::{GroupOffsets, OffsetStore},
     record::{ClassicGroupValue, Record},
+    share::ShareGroup,
 };
 use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::{MonotonicMillis, WallMillis},
+    share::StateEpoch,
 };
+use std::time::Duration;
 use uuid::Uuid;
 
 /// The maximum number of protocols in a JoinGroup. Clients send only a few, and matching them between members is
@@ -78,6 +83,9 @@ pub struct GroupShard {
     /// Replaces `config.consumer` for the groups that override the broker's timeouts.
     overrides: SortedMap<GroupId, ConsumerGroupConfig>,
     groups: SortedMap<GroupId, Group>,
+    share_groups: SortedMap<GroupId, ShareGroup>,
+    /// The highest state epoch that any share group has taken, including the deleted ones.
+    last_state_epoch: StateEpoch,
     offsets: OffsetStore,
     /// The latest record of each classic group; used only while the log is loaded.
     loading: SortedMap<GroupId, ClassicGroupValue>,
@@ -86,6 +94,8 @@ pub struct GroupShard {
     successors: SortedMap<GroupId, ClassicGroup>,
     /// The session to refresh once the records of the last request are applied.
     pending_refresh: Option<(GroupId, SessionRefresh)>,
+    /// The same for a member of a share group, with its session timeout.
+    pending_share_refresh: Option<(GroupId, MemberId, Duration)>,
     /// Whether that request upgraded a classic group to a consumer group.
     upgraded: bool,
     /// The next deadline of each group, ordered by time; `due_by_group` holds the same entries by group.
@@ -103,10 +113,13 @@ impl GroupShard {
             config,
             overrides: SortedMap::new(),
             groups: SortedMap::new(),
+            share_groups: SortedMap::new(),
+            last_state_epoch: StateEpoch(0),
             offsets: OffsetStore::default(),
             loading: SortedMap::new(),
             successors: SortedMap::new(),
             pending_refresh: None,
+            pending_share_refresh: None,
             upgraded: false,
             due: SortedSet::new(),
             due_by_group: SortedMap::new(),
@@ -132,38 +145,39 @@ impl GroupShard {
             | Record::TargetAssignment { .. }
             | Record::CurrentAssignment { .. }
             | Record::RegularExpression { .. } => self.apply_to_consumer_group(&record),
+            Record::Share { group, record } => self.apply_to_share_group(&group, &record),
         }
     }
 
     /// Completes loading after the last record: builds the groups, and starts their members' sessions.
     pub fn loaded(&mut self, clock: CoordinatorTime) {
         for (group, value) in std::mem::take(&mut self.loading) {
-            // If both exist, the consumer group is newer: its records were written after the classic group was
-            // replaced.
-            if self.groups.contains_key(&group) {
+            // If both exist, the other group is newer: its records were written after the classic group was replaced
+            // or dropped.
+            if self.has_group(&group) {
                 continue;
             }
             let loaded = ClassicGroup::from_value(group.clone(), &value, self.config.classic, clock.now, clock.wall);
             self.groups.insert(group, Group::Classic(loaded));
         }
         self.restart_consumer_sessions(clock.now);
-        let simple: Vec<GroupId> =
-            self.offsets.groups().filter(|group| !self.groups.contains_key(*group)).cloned().collect();
+        let simple: Vec<GroupId> = self.offsets.groups().filter(|group| !self.has_group(group)).cloned().collect();
         for group in &simple {
             self.get_or_create(group, clock.wall);
         }
         self.expiry_at = Some(self.next_expiry(clock.now));
     }
 
-    /// Restarts the timers of all consumer group members, after a period in which the coordinator accepted no
-    /// heartbeats.
+    /// Restarts the timers of all members of consumer groups and share groups, after a period in which the coordinator
+    /// accepted no heartbeats.
     pub fn restart_consumer_sessions(&mut self, now: MonotonicMillis) {
         for (id, group) in &mut self.groups {
             if let Group::Consumer(group) = group {
                 group.on_loaded(now, self.overrides.get(id).unwrap_or(&self.config.consumer));
             }
         }
-        let all: Vec<GroupId> = self.groups.keys().cloned().collect();
+        self.share_groups.values_mut().for_each(|group| group.restart_sessions(now));
+        let all: Vec<GroupId> = self.groups.keys().chain(self.share_groups.keys()).cloned().collect();
         all.iter().for_each(|group| self.schedule(group));
     }
 
@@ -197,6 +211,7 @@ impl GroupShard {
             | Record::TargetAssignment { .. }
             | Record::CurrentAssignment { .. }
             | Record::RegularExpression { .. } => self.apply_to_consumer_group(record),
+            Record::Share { group, record } => self.apply_to_share_group(group, record),
         }
     }
 
@@ -204,7 +219,7 @@ impl GroupShard {
     /// prepared, and restores the timers of its groups, so that a timeout returns its records again.
     pub fn on_append_failed(&mut self, records: &[Record]) {
         self.successors.clear();
-        (self.pending_refresh, self.upgraded) = (None, false);
+        (self.pending_refresh, self.pending_share_refresh, self.upgraded) = (None, None, false);
         records.iter().for_each(|record| self.schedule(record.group()));
     }
 
@@ -227,6 +242,9 @@ impl GroupShard {
             return rejected(request.member, ErrorCode::InconsistentGroupProtocol);
         }
         match self.groups.get(group) {
+            None if self.is_share_group(group) => {
+                return rejected(MemberId::default(), ErrorCode::InconsistentGroupProtocol);
+            }
             None if !request.member.is_empty() => return rejected(request.member, ErrorCode::UnknownMemberId),
             Some(Group::Consumer(existing)) if existing.validate_delete().is_err() => {
                 return self.join_consumer_group(group, request, ticket, random, topics, clock);
@@ -341,7 +359,13 @@ impl GroupShard {
 
     /// Returns all groups, for ListGroups.
     pub fn list(&self) -> Vec<GroupListing> {
-        self.groups.values().map(Group::list).collect()
+        let share_groups = self.share_groups.iter().map(|(id, group)| GroupListing {
+            group: id.clone(),
+            protocol_type: "share".to_owned(),
+            state: group.state_name(),
+            group_type: GroupType::Share,
+        });
+        self.groups.values().map(Group::list).chain(share_groups).collect()
     }
 
     /// Describes a classic group; `None` if no classic group has this id.
@@ -349,13 +373,17 @@ impl GroupShard {
         self.groups.get(group).and_then(Group::classic).map(ClassicGroup::describe)
     }
 
-    /// Handles DeleteGroups for one group: tombstones the group and all its committed and pending offsets.
+    /// Handles DeleteGroups for one group: tombstones the group and all its committed and pending offsets. A share group
+    /// remains until the share coordinators have deleted its state.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
     pub fn delete(&self, group: &str) -> (Result<(), ErrorCode>, Effects<DelayedResponse>) {
         let mut effects = Effects::default();
-        let Some(found) = self.groups.get(group) else { return (Err(ErrorCode::GroupIdNotFound), effects) };
+        let Some(found) = self.groups.get(group) else {
+            let (result, effects) = self.change_share_group(&group.into(), false, |draft| draft.delete_group());
+            return (result.map_err(|error| error.code()), effects);
+        };
         if let Err(error) = found.check_delete() {
             return (Err(error), effects);
         }
@@ -364,21 +392,30 @@ impl GroupShard {
         (Ok(()), effects)
     }
 
-    /// Removes the offsets of deleted topics immediately, and returns their tombstones. An offset without a topic id is
-    /// removed if its topic's name is in `deleted`.
+    /// Removes the offsets and share partitions of deleted topics immediately, and returns the records. An offset without
+    /// a topic id is removed if its topic's name is in `deleted`.
     pub fn remove_deleted_topics(&mut self, deleted: &SortedSet<TopicName>, topics: &dyn Topics) -> Vec<Record> {
-        let tombstones = self.offsets.topic_tombstones(deleted, |name| topics.topic(name).map(|topic| topic.id));
-        tombstones.iter().for_each(|tombstone| self.apply(tombstone));
-        tombstones
+        let mut records = self.offsets.topic_tombstones(deleted, |name| topics.topic(name).map(|topic| topic.id));
+        for id in self.share_groups.keys() {
+            let mut draft = self.share_draft(id);
+            draft.remove_deleted_topics(topics);
+            records.extend(draft.records);
+        }
+        records.iter().for_each(|record| self.apply(record));
+        records
     }
 
-    /// Notes that topics were created, deleted or expanded, so that the consumer groups that subscribe to them recheck
+    /// Notes that topics were created, deleted or expanded, so that the groups that subscribe to them recheck
     /// their assignments.
     pub fn on_topics_changed(&mut self, changed: &SortedSet<TopicName>) {
         for group in self.groups.values_mut() {
             if let Group::Consumer(group) = group {
                 group.on_metadata_change(changed);
             }
+        }
+        for group in self.share_groups.values_mut().filter(|group| group.is_refreshed) {
+            let mut subscribed = group.state.members.values().flat_map(|member| &member.topics);
+            group.is_refreshed = !subscribed.any(|topic| changed.contains(topic));
         }
     }
 
@@ -409,7 +446,7 @@ impl GroupShard {
                     let expired_ids = expired.members.into_keys().collect();
                     effects.extend(self.fence(&group, &expired_ids, expired.records, topics, clock));
                 }
-                None => {}
+                None => effects.records.extend(self.expire_share_members(&group, clock.now, topics)),
             }
             self.unschedule(&group);
             if matches!(self.groups.get(&group), Some(Group::Classic(_))) {
@@ -449,7 +486,10 @@ impl GroupShard {
 
     /// Updates the group's entry in the deadline index.
     fn schedule(&mut self, group: &GroupId) {
-        let next = self.groups.get(group).and_then(Group::next_deadline);
+        let next = match self.groups.get(group) {
+            Some(found) => found.next_deadline(),
+            None => self.share_groups.get(group).and_then(|found| found.timers.next_deadline()),
+        };
         if self.due_by_group.get(group).copied() == next {
             return;
         }
@@ -464,6 +504,10 @@ impl GroupShard {
         if let Some(before) = self.due_by_group.remove(group) {
             self.due.remove(&(before, group.clone()));
         }
+    }
+
+    fn has_group(&self, group: &str) -> bool {
+        self.groups.contains_key(group) || self.is_share_group(group)
     }
 
     fn get_or_create(&mut self, group: &GroupId, wall: WallMillis) -> &mut Group {

@@ -235,6 +235,8 @@ api_table! {
     ASSIGN_REPLICAS_TO_DIRS = 73 AssignReplicasToDirsRequest 0..=0 CONTROLLER, operation assign_replicas_to_dirs;
     LIST_CONFIG_RESOURCES = 74 ListConfigResourcesRequest 0..=1 CLIENT, broker list_config_resources;
     DESCRIBE_TOPIC_PARTITIONS = 75 DescribeTopicPartitionsRequest 0..=0 CLIENT, broker describe_topic_partitions;
+    SHARE_GROUP_HEARTBEAT = 76 ShareGroupHeartbeatRequest 1..=1 CLIENT, broker share_group_heartbeat;
+    SHARE_GROUP_DESCRIBE = 77 ShareGroupDescribeRequest 1..=1 CLIENT, broker share_group_describe;
     ADD_RAFT_VOTER = 80 AddRaftVoterRequest 0..=1 ADMIN, quorum add_raft_voter;
     REMOVE_RAFT_VOTER = 81 RemoveRaftVoterRequest 0..=0 ADMIN, quorum remove_raft_voter;
     INITIALIZE_SHARE_GROUP_STATE = 83 InitializeShareGroupStateRequest 0..=0 BROKERS, broker share_state;
@@ -242,6 +244,10 @@ api_table! {
     WRITE_SHARE_GROUP_STATE = 85 WriteShareGroupStateRequest 0..=1 BROKERS, broker share_state;
     DELETE_SHARE_GROUP_STATE = 86 DeleteShareGroupStateRequest 0..=0 BROKERS, broker share_state;
     READ_SHARE_GROUP_STATE_SUMMARY = 87 ReadShareGroupStateSummaryRequest 0..=1 BROKERS, broker share_state;
+    DESCRIBE_SHARE_GROUP_OFFSETS = 90 DescribeShareGroupOffsetsRequest 0..=1 CLIENT,
+        broker describe_share_group_offsets;
+    ALTER_SHARE_GROUP_OFFSETS = 91 AlterShareGroupOffsetsRequest 0..=0 CLIENT, broker alter_share_group_offsets;
+    DELETE_SHARE_GROUP_OFFSETS = 92 DeleteShareGroupOffsetsRequest 0..=0 CLIENT, broker delete_share_group_offsets;
     UNREGISTER_CONTROLLER = 94 UnregisterControllerRequest 0..=0 ADMIN, quorum unregister_controller;
     RAFT = 20000 RaftRequest 0..=0 CONTROLLER, controller raft;
     METADATA_FETCH = 20001 MetadataFetchRequest 0..=0 CONTROLLER, controller metadata_fetch;

@@ -138,7 +138,7 @@ impl DeleteGroupError {
 
 /// Adds topic names to an assignment, and omits deleted topics.
 #[instrumentation::mutate]
-fn with_names(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<DescribedPartitions> {
+pub(crate) fn with_names(partitions: Option<&TopicPartitions>, topics: &dyn Topics) -> Vec<DescribedPartitions> {
     let known = partitions.into_iter().flatten().filter_map(|(topic_id, partitions)| {
         let topic = topics.name(*topic_id)?;
         Some(DescribedPartitions { topic_id: *topic_id, topic, partitions: partitions.clone() })

@@ -16,7 +16,7 @@ use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberState, Membe
 use collections::SortedSet;
 use std::time::Duration;
 
-/// The response to a ConsumerGroupHeartbeat.
+/// The response to a ConsumerGroupHeartbeat or a ShareGroupHeartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatResponse {
     /// The id to use in the next request. The coordinator generates it if the member joined without one.
@@ -143,7 +143,7 @@ pub(super) fn replace_member(draft: &mut GroupDraft<'_>, before: &MemberId, afte
 /// Returns the member's metadata after this heartbeat (`ConsumerGroupMember.Builder.maybeUpdate...`). The sender uses
 /// the consumer protocol, so any classic metadata is dropped.
 #[instrumentation::mutate]
-fn updated(before: Option<&MemberValue>, request: &HeartbeatRequest) -> MemberValue {
+pub(crate) fn updated(before: Option<&MemberValue>, request: &HeartbeatRequest) -> MemberValue {
     let names = request.topics.as_ref().map(|topics| {
         let names: SortedSet<TopicName> = topics.iter().cloned().collect();
         names.into_iter().collect()

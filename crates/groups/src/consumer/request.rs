@@ -11,6 +11,7 @@ use protocol::error_code::ErrorCode;
 const CLIENT_MEMBER_ID_VERSION: i16 = 1;
 
 /// A decoded ConsumerGroupHeartbeat request. A field that is `None` is unchanged since the member last sent it.
+/// A ShareGroupHeartbeat has a subset of the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeartbeatRequest {
     /// The version from the request header. From version 1, the client generates its own member id.
@@ -71,6 +72,12 @@ pub enum HeartbeatError {
     /// The consumer group does not exist, and the request is not a join: `GROUP_ID_NOT_FOUND`.
     #[error("Group {group} not found")]
     GroupNotFound {
+        /// The group that the heartbeat named.
+        group: GroupId,
+    },
+    /// A share group has the id: `GROUP_ID_NOT_FOUND`.
+    #[error("Group {group} is not a consumer group.")]
+    OtherType {
         /// The group that the heartbeat named.
         group: GroupId,
     },
@@ -149,7 +156,9 @@ impl HeartbeatError {
             Self::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
             Self::UnresolvedRegexes { .. } => ErrorCode::CoordinatorLoadInProgress,
             Self::InvalidRegex { .. } => ErrorCode::InvalidRegularExpression,
-            Self::GroupNotFound { .. } | Self::NotUpgraded { .. } => ErrorCode::GroupIdNotFound,
+            Self::GroupNotFound { .. } | Self::OtherType { .. } | Self::NotUpgraded { .. } => {
+                ErrorCode::GroupIdNotFound
+            }
             Self::GroupMaxSizeReached { .. } => ErrorCode::GroupMaxSizeReached,
             Self::UnknownMember { .. } | Self::UnknownInstance { .. } => ErrorCode::UnknownMemberId,
             Self::FencedMemberEpoch { .. } | Self::UnknownState { .. } => ErrorCode::FencedMemberEpoch,
@@ -165,7 +174,7 @@ fn require(holds: bool, reason: &'static str) -> Result<(), HeartbeatError> {
 }
 
 #[instrumentation::mutate]
-fn is_blank(text: &str) -> bool {
+pub(crate) fn is_blank(text: &str) -> bool {
     text.trim().is_empty()
 }
 
@@ -203,7 +212,7 @@ impl HeartbeatRequest {
     }
 
     /// Returns an upper bound on the size of the member's record, in bytes.
-    fn record_bytes(&self) -> usize {
+    pub(crate) fn record_bytes(&self) -> usize {
         const OVERHEAD: usize = 100;
         const TOPIC_OVERHEAD: usize = 3;
         let texts = [self.rack.as_deref(), self.regex.as_deref(), self.assignor.as_deref(), self.instance.as_deref()];

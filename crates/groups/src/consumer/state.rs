@@ -51,7 +51,7 @@ fn count<K: Ord + Clone>(counts: &mut SortedMap<K, usize>, key: &K, increment: b
 
 /// Inserts the value, or removes the key if there is none. Returns the previous value.
 #[instrumentation::mutate]
-fn set<K: Ord + Clone, V: Clone>(map: &mut SortedMap<K, V>, key: &K, value: Option<&V>) -> Option<V> {
+pub(crate) fn set<K: Ord + Clone, V: Clone>(map: &mut SortedMap<K, V>, key: &K, value: Option<&V>) -> Option<V> {
     match value {
         Some(value) => map.insert(key.clone(), value.clone()),
         None => map.remove(key),
@@ -117,7 +117,10 @@ impl ReplicatedGroupState {
             }
             // The partition metadata that Kafka wrote before 4.1 is recomputed instead. The other records are not
             // consumer group state.
-            Record::PartitionMetadata { group } | Record::ClassicGroup { group, .. } | Record::Offset { group, .. } => {
+            Record::PartitionMetadata { group }
+            | Record::ClassicGroup { group, .. }
+            | Record::Share { group, .. }
+            | Record::Offset { group, .. } => {
                 self.assert_same_group(group);
             }
         }

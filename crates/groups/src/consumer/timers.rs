@@ -59,7 +59,7 @@ fn at(now: MonotonicMillis, timeout: Duration) -> MonotonicMillis {
 
 /// The deadlines of all members of a group.
 #[derive(Clone, Debug, Default)]
-pub(super) struct MemberTimers {
+pub(crate) struct MemberTimers {
     members: SortedMap<MemberId, Deadlines>,
     /// The members ordered by their earliest deadline, so that finding the next one is cheap.
     queue: SortedSet<(MonotonicMillis, MemberId)>,

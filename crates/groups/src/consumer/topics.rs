@@ -48,7 +48,7 @@ pub trait Topics {
 
 /// Returns the metadata of these topics, omitting those that do not exist.
 #[instrumentation::mutate]
-pub(super) fn existing<'a>(
+pub(crate) fn existing<'a>(
     topics: &dyn Topics,
     names: impl IntoIterator<Item = &'a TopicName>,
 ) -> SortedMap<TopicName, TopicSpec> {
@@ -61,7 +61,7 @@ pub(super) fn existing<'a>(
 /// Kafka's. It is FNV-1a over names, ids and partition counts, and is stable across platforms and releases. Unlike
 /// Kafka it omits racks, which no assignor uses. A group whose records Kafka wrote is merely reassigned once.
 #[instrumentation::mutate]
-pub(super) fn metadata_hash(topics: &SortedMap<TopicName, TopicSpec>) -> i64 {
+pub(crate) fn metadata_hash(topics: &SortedMap<TopicName, TopicSpec>) -> i64 {
     if topics.is_empty() {
         return 0;
     }

@@ -6,6 +6,8 @@
 //! - The expiration time of such an offset: the one version that has a field for it has no tagged fields.
 //! - The time since which a consumer group has been empty, from which offset retention counts.
 
+mod share;
+
 use super::{
     AssignmentEpochs, ClassicGroupValue, ClassicMemberMetadata, ClassicMemberValue, CommittedOffset,
     ConsumerGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, RegularExpressionValue,
@@ -67,6 +69,7 @@ impl Record {
             Self::RegularExpression { group, regex, value } => {
                 (key(16, &[group, regex]).finish(), value.as_ref().map(regex_value))
             }
+            Self::Share { group, record } => share::encode(group, record),
         }
     }
 
@@ -78,7 +81,8 @@ impl Record {
         let mut key = RecordReader::new(key);
         let version = key.i16()?;
         let group = match version {
-            0..=8 | 16 => key.string()?.into(),
+            0..=8 | 10..=16 => key.string()?.into(),
+            share::LAST_STATE_EPOCH => return share::read_last_state_epoch(value.unwrap_or_default()),
             unknown => return Err(RecordError::UnknownKey(unknown)),
         };
         Ok(match version {
@@ -103,6 +107,7 @@ impl Record {
                 member: key.string()?.into(),
                 value: value.map(read_current).transpose()?,
             },
+            10..=15 => Self::Share { group, record: share::decode(version, &mut key, value)? },
             _ => Self::RegularExpression {
                 group,
                 regex: key.string()?.into(),

@@ -28,6 +28,8 @@ pub enum GroupType {
     Classic,
     /// The group uses the consumer protocol (KIP-848).
     Consumer,
+    /// The group is a share group (KIP-932).
+    Share,
 }
 
 #[instrumentation::mutate]
@@ -37,6 +39,7 @@ impl GroupType {
         match self {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
+            Self::Share => "share",
         }
     }
 }
@@ -50,7 +53,7 @@ pub struct GroupListing {
     pub protocol_type: String,
     /// Kafka's name of the group's state.
     pub state: &'static str,
-    /// Whether the group is a classic group or a consumer group.
+    /// Whether the group is a classic group, a consumer group or a share group.
     pub group_type: GroupType,
 }
 

@@ -59,6 +59,9 @@ impl GroupShard {
                     Err(error) => return (Err(error), effects),
                 }
             }
+            None if self.is_share_group(group) => {
+                return (Err(HeartbeatError::OtherType { group: group.clone() }), effects);
+            }
             Some(Group::Classic(_)) | None => &new,
         };
         let config = self.overrides.get(group).unwrap_or(&self.config.consumer);
@@ -85,6 +88,7 @@ impl GroupShard {
     /// Call after the records of a request are applied. Restarts the timers of the requesting member or, after an
     /// upgrade, of all members.
     pub fn on_applied(&mut self, clock: CoordinatorTime) {
+        self.refresh_share_session(clock.now);
         let Some((group, session)) = self.pending_refresh.take() else { return };
         let is_upgraded = std::mem::take(&mut self.upgraded);
         if let Some(Group::Consumer(existing)) = self.groups.get_mut(&group) {
@@ -104,16 +108,7 @@ impl GroupShard {
     }
 
     pub(super) fn apply_to_consumer_group(&mut self, record: &Record) {
-        let group = match record {
-            Record::ConsumerGroup { group, .. }
-            | Record::PartitionMetadata { group }
-            | Record::Member { group, .. }
-            | Record::TargetEpoch { group, .. }
-            | Record::TargetAssignment { group, .. }
-            | Record::CurrentAssignment { group, .. }
-            | Record::RegularExpression { group, .. } => group.clone(),
-            Record::Offset { .. } | Record::ClassicGroup { .. } => return,
-        };
+        let group = record.group().clone();
         let new = || Group::Consumer(ConsumerGroup::new(group.clone()));
         if let Group::Consumer(existing) = self.groups.entry(group.clone()).or_insert_with(new) {
             existing.apply(record);

@@ -145,6 +145,7 @@ impl GroupShard {
         clock: CoordinatorTime,
     ) -> Result<(), ErrorCode> {
         match self.groups.get_mut(group) {
+            None if self.share_groups.contains_key(group) => Err(ErrorCode::GroupIdNotFound),
             Some(Group::Classic(found)) => {
                 let classic = ClassicCommitter {
                     member: committer.member.clone(),

@@ -7,9 +7,11 @@ use crate::{
     ids::{GroupId, TopicName},
     offsets::GroupOffsets,
     record::{ClassicGroupValue, CommittedOffset},
+    share::ShareGroupState,
 };
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{PartitionIndex, ProducerId};
+use protocol::share::StateEpoch;
 
 /// The pending offsets of one group: for each partition, the offsets with their producers in log order.
 type GroupPendingOffsets = Vec<(TopicName, PartitionIndex, Vec<(ProducerId, CommittedOffset)>)>;
@@ -20,6 +22,8 @@ type GroupPendingOffsets = Vec<(TopicName, PartitionIndex, Vec<(ProducerId, Comm
 pub struct ReplayedState {
     classic: SortedMap<GroupId, ClassicGroupValue>,
     consumer: SortedMap<GroupId, ReplicatedGroupState>,
+    share: SortedMap<GroupId, ShareGroupState>,
+    last_state_epoch: StateEpoch,
     offsets: SortedMap<GroupId, (Option<GroupOffsets>, GroupPendingOffsets)>,
 }
 
@@ -28,6 +32,7 @@ pub struct ReplayedState {
 struct GroupView<'a> {
     classic: Option<&'a ClassicGroupValue>,
     consumer: Option<&'a ReplicatedGroupState>,
+    share: Option<&'a ShareGroupState>,
     offsets: Option<&'a GroupOffsets>,
     pending: Option<&'a GroupPendingOffsets>,
 }
@@ -38,13 +43,14 @@ impl ReplayedState {
         GroupView {
             classic: self.classic.get(group),
             consumer: self.consumer.get(group),
+            share: self.share.get(group),
             offsets: self.offsets.get(group).and_then(|(committed, _)| committed.as_ref()),
             pending: self.offsets.get(group).map(|(_, pending)| pending),
         }
     }
 
     fn groups(&self) -> impl Iterator<Item = &GroupId> {
-        self.classic.keys().chain(self.consumer.keys()).chain(self.offsets.keys())
+        self.classic.keys().chain(self.consumer.keys()).chain(self.share.keys()).chain(self.offsets.keys())
     }
 
     /// Describes the first group that differs between the two replays, with its state in each; `None` if they are
@@ -52,7 +58,11 @@ impl ReplayedState {
     pub fn difference(&self, other: &Self) -> Option<String> {
         let groups: SortedSet<&GroupId> = self.groups().chain(other.groups()).collect();
         let differs = |group: &&GroupId| self.view(group) != other.view(group);
-        let group = groups.into_iter().find(differs)?;
+        let Some(group) = groups.into_iter().find(differs) else {
+            let (own, other) = (self.last_state_epoch.0, other.last_state_epoch.0);
+            return (own != other)
+                .then(|| format!("the last state epoch is {own} in this replay and {other} in the other"));
+        };
         Some(format!("{group} is {:?} in this replay and {:?} in the other", self.view(group), other.view(group)))
     }
 }
@@ -61,12 +71,12 @@ impl ReplayedState {
 impl GroupShard {
     /// Whether the records loaded so far left any state for this group.
     pub fn has_loaded(&self, group: &GroupId) -> bool {
-        self.loading.contains_key(group) || self.groups.contains_key(group) || self.offsets.has_group(group)
+        self.loading.contains_key(group) || self.has_group(group) || self.offsets.has_group(group)
     }
 
     /// Returns the replayed state. Call after [`Self::load`] has received the entire log, and before [`Self::loaded`].
     pub fn replayed_state(&self) -> ReplayedState {
-        let classic = self.loading.iter().filter(|(group, _)| !self.groups.contains_key(*group));
+        let classic = self.loading.iter().filter(|(group, _)| !self.has_group(group));
         let consumer = self.groups.iter().filter_map(|(id, group)| match group {
             Group::Consumer(group) => Some((id.clone(), group.state().clone())),
             Group::Classic(_) => None,
@@ -81,6 +91,8 @@ impl GroupShard {
         ReplayedState {
             classic: classic.map(|(group, value)| (group.clone(), value.clone())).collect(),
             consumer: consumer.collect(),
+            share: self.share_groups.iter().map(|(id, group)| (id.clone(), group.state.clone())).collect(),
+            last_state_epoch: self.last_state_epoch,
             offsets: offsets.collect(),
         }
     }

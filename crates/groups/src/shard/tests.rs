@@ -1,5 +1,6 @@
 mod migrations;
 mod offsets;
+mod share;
 mod transactions;
 
 use super::*;

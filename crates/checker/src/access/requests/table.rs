@@ -48,6 +48,7 @@ const OF_BROKERS: Assignment = ("resource_type", Number(4));
 const OF_GROUP: Assignment = ("resource_type", Number(32));
 const NAMES_TOPIC: Assignment = ("resource_name", NameOf(Topic));
 const NAMES_GROUP: Assignment = ("resource_name", NameOf(Group));
+const TOPIC_NAME: Assignment = ("topic_name", NameOf(Topic));
 const VALIDATES: Assignment = ("validate_only", TRUE);
 const NO_CONFIGS: Assignment = ("configs", Empty);
 /// A topic config and its broker synonym, for which a request id is a lag that no run reaches.
@@ -140,6 +141,16 @@ pub static TENANT_APIS: &[TenantApi] = &[
     row(api::OFFSET_DELETE, &[(Delete, Group), (Read, Topic)]),
     row(api::DESCRIBE_GROUPS, &[(Describe, Group)]),
     row(api::CONSUMER_GROUP_DESCRIBE, &[(Describe, Group)]),
+    row(api::SHARE_GROUP_HEARTBEAT, &[(Read, Group), (Describe, Topic)]).with(&[
+        ("member_id", RequestId),
+        ("member_epoch", Number(1)),
+        ("subscribed_topic_names", NameOf(Topic)),
+    ]),
+    row(api::SHARE_GROUP_DESCRIBE, &[(Describe, Group)]),
+    row(api::DESCRIBE_SHARE_GROUP_OFFSETS, &[(Describe, Group), (Describe, Topic)]).with(&[TOPIC_NAME]),
+    row(api::ALTER_SHARE_GROUP_OFFSETS, &[(Read, Group), (Read, Topic)])
+        .with(&[TOPIC_NAME, ("partition_index", ABSENT)]),
+    row(api::DELETE_SHARE_GROUP_OFFSETS, &[(Delete, Group), (Read, Topic)]).with(&[TOPIC_NAME]),
     row(api::DELETE_GROUPS, &[(Delete, Group)]),
     row(api::LIST_GROUPS, &[])
         .or_on_cluster(Describe)

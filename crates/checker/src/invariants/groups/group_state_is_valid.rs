@@ -77,7 +77,10 @@ impl<'a> LoggedGroup<'a> {
                 Record::Member { member, value, .. } => put(&mut group.members, member, value),
                 Record::TargetAssignment { member, value, .. } => put(&mut group.targets, member, value),
                 Record::CurrentAssignment { member, value, .. } => put(&mut group.assignments, member, value),
-                Record::Offset { .. } | Record::PartitionMetadata { .. } | Record::RegularExpression { .. } => {}
+                Record::Offset { .. }
+                | Record::PartitionMetadata { .. }
+                | Record::RegularExpression { .. }
+                | Record::Share { .. } => {}
             }
         }
         group

@@ -79,7 +79,10 @@ pub(super) fn key(record: &Record) -> String {
         Record::TargetAssignment { member, .. } => format!("target {member}"),
         Record::CurrentAssignment { member, .. } => format!("current {member}"),
         Record::RegularExpression { regex, .. } => format!("regex {regex}"),
-        Record::PartitionMetadata { .. } | Record::Offset { .. } | Record::ClassicGroup { .. } => "other".to_owned(),
+        Record::PartitionMetadata { .. }
+        | Record::Offset { .. }
+        | Record::ClassicGroup { .. }
+        | Record::Share { .. } => "other".to_owned(),
     }
 }
 

@@ -1,0 +1,189 @@
+//! Pure. The shard's handling of share groups (KIP-932).
+//!
+//! A share group has no committed offsets and never migrates, so it has only its id space in common with the other
+//! groups: until a group is deleted, even an empty one keeps its id from the other kind. The shard holds share groups in
+//! a map of their own, so a replay does not depend on the order in which compaction leaves the records of one id.
+
+use super::{CoordinatorTime, DelayedResponse, GroupShard};
+use crate::{
+    consumer::{HeartbeatRequest, HeartbeatResponse, Topics},
+    effects::Effects,
+    ids::{GroupId, MemberEpoch, MemberId},
+    record::{Record, ShareRecord, ShareTopicsValue, TopicPartitions},
+    share::{
+        GROUP_ID_BYTES_MAX, ShareDraft, ShareGroup, ShareGroupDescription, ShareGroupError, ShareGroupState,
+        ShareMembershipConfig, ShareStateChange, ShareStateOutcome,
+    },
+};
+use collections::SortedSet;
+use protocol::{
+    ids::{MonotonicMillis, Offset, TopicId, TopicPartition},
+    share::StateEpoch,
+};
+use std::{borrow::Cow, time::Duration};
+
+/// The result of a request to a share group, and its records.
+pub type ShareResult<T> = (Result<T, ShareGroupError>, Effects<DelayedResponse>);
+
+#[instrumentation::mutate]
+impl GroupShard {
+    /// Sets the session timeout of each loaded share group. Call before [`Self::loaded`].
+    pub fn configure_share_groups(&mut self, session_timeout: &dyn Fn(&str) -> Duration) {
+        for (id, group) in &mut self.share_groups {
+            group.session_timeout = session_timeout(id);
+        }
+    }
+
+    /// Handles a ShareGroupHeartbeat that has passed [`crate::share::validate_heartbeat`].
+    pub fn share_heartbeat(
+        &mut self,
+        id: &GroupId,
+        request: &HeartbeatRequest,
+        config: &ShareMembershipConfig,
+        topics: &dyn Topics,
+        clock: CoordinatorTime,
+    ) -> ShareResult<HeartbeatResponse> {
+        let is_refreshed = self.share_groups.get(id).is_some_and(|group| group.is_refreshed);
+        let joins = request.member_epoch == MemberEpoch::JOIN;
+        let (result, effects) = self
+            .change_share_group(id, joins, |draft| draft.heartbeat(request, is_refreshed, config, topics, clock.wall));
+        if result.is_ok() && request.member_epoch != MemberEpoch::LEAVE {
+            self.pending_share_refresh = Some((id.clone(), request.member.clone(), config.session_timeout));
+        }
+        (result, effects)
+    }
+
+    /// Describes a group for ShareGroupDescribe.
+    ///
+    /// # Errors
+    /// If no share group has this id.
+    pub fn describe_share(&self, id: &GroupId, topics: &dyn Topics) -> Result<ShareGroupDescription, ShareGroupError> {
+        Ok(self.share_group(id)?.describe(topics))
+    }
+
+    /// Returns the initialized partitions of a share group; none if no share group has this id.
+    pub fn share_partitions(&self, id: &str) -> TopicPartitions {
+        self.share_groups.get(id).map(|group| group.state.initialized()).unwrap_or_default()
+    }
+
+    /// Starts an AlterShareGroupOffsets, which needs an empty group or creates one.
+    pub fn alter_share_offsets(
+        &self,
+        id: &GroupId,
+        offsets: &[(TopicPartition, Option<Offset>)],
+        topics: &dyn Topics,
+    ) -> ShareResult<()> {
+        self.change_share_group(id, true, |draft| draft.reset(offsets, topics))
+    }
+
+    /// Starts a DeleteShareGroupOffsets, which needs an empty group. Returns the topics for which the group had state.
+    pub fn delete_share_offsets(&self, id: &GroupId, topics: SortedSet<TopicId>) -> ShareResult<SortedSet<TopicId>> {
+        self.change_share_group(id, false, |draft| draft.delete_topics(topics))
+    }
+
+    /// Returns the ids of all share groups.
+    pub fn share_group_ids(&self) -> impl Iterator<Item = &GroupId> {
+        self.share_groups.keys()
+    }
+
+    /// Returns whether a share group has this id.
+    pub fn is_share_group(&self, id: &str) -> bool {
+        self.share_groups.contains_key(id)
+    }
+
+    /// Returns the state epochs in which a group has changes that the share coordinators have yet to confirm.
+    pub fn pending_state_epochs(&self, id: &str) -> SortedSet<StateEpoch> {
+        self.share_topics(id).into_iter().flat_map(ShareTopicsValue::pending_epochs).collect()
+    }
+
+    /// Returns a group's pending changes of one state epoch. They may be sent only after the log is committed.
+    pub fn share_state_changes(
+        &self,
+        id: &str,
+        epoch: StateEpoch,
+        topics: &dyn Topics,
+    ) -> Vec<(TopicPartition, ShareStateChange)> {
+        self.share_topics(id).map(|value| value.changes(epoch, topics)).unwrap_or_default()
+    }
+
+    /// Returns the records for the outcomes of all of [`Self::share_state_changes`].
+    pub fn complete_share_state_changes(
+        &self,
+        id: &GroupId,
+        epoch: StateEpoch,
+        outcomes: &[(TopicPartition, ShareStateOutcome)],
+    ) -> Effects<DelayedResponse> {
+        let mut draft = self.share_draft(id);
+        draft.complete(epoch, outcomes);
+        Effects { records: draft.records, responses: Vec::new() }
+    }
+
+    fn share_topics(&self, id: &str) -> Option<&ShareTopicsValue> {
+        self.share_groups.get(id)?.state.topics.as_ref()
+    }
+
+    fn share_group(&self, id: &GroupId) -> Result<&ShareGroup, ShareGroupError> {
+        // If a log that has lost tombstones has both kinds, the share group waits for the deletion of the other.
+        if self.groups.contains_key(id) {
+            return Err(ShareGroupError::OtherType(id.clone()));
+        }
+        self.share_groups.get(id).ok_or_else(|| ShareGroupError::NotFound(id.clone()))
+    }
+
+    pub(super) fn share_draft<'a>(&'a self, id: &'a GroupId) -> ShareDraft<'a> {
+        let state = self.share_groups.get(id).map(|group| Cow::Borrowed(&group.state)).unwrap_or_default();
+        ShareDraft { id, state, last_state_epoch: self.last_state_epoch, records: Vec::new() }
+    }
+
+    /// Runs a request on a share group (`getOrMaybeCreateShareGroup`).
+    pub(super) fn change_share_group<T>(
+        &self,
+        id: &GroupId,
+        may_create: bool,
+        change: impl FnOnce(&mut ShareDraft<'_>) -> Result<T, ShareGroupError>,
+    ) -> ShareResult<T> {
+        let mut draft = self.share_draft(id);
+        let result = match self.share_group(id) {
+            Err(_) if may_create && id.len() > GROUP_ID_BYTES_MAX => Err(ShareGroupError::GroupIdTooLong),
+            Err(ShareGroupError::NotFound(_)) if may_create => change(&mut draft),
+            found => found.and_then(|_| change(&mut draft)),
+        };
+        assert!(result.is_ok() || draft.records.is_empty(), "a rejected request has changed share group {id}");
+        (result, Effects { records: draft.records, responses: Vec::new() })
+    }
+
+    pub(super) fn apply_to_share_group(&mut self, id: &GroupId, record: &ShareRecord) {
+        if let ShareRecord::LastStateEpoch(epoch) = record {
+            self.last_state_epoch = *epoch;
+        }
+        let group = self.share_groups.entry(id.clone()).or_default();
+        group.apply(record);
+        if group.state == ShareGroupState::default() {
+            self.share_groups.remove(id);
+        }
+        self.schedule(id);
+    }
+
+    /// Restarts the session of the member whose heartbeat has just been applied, if any.
+    pub(super) fn refresh_share_session(&mut self, now: MonotonicMillis) {
+        if let Some((id, member, session_timeout)) = self.pending_share_refresh.take()
+            && let Some(group) = self.share_groups.get_mut(&id)
+        {
+            (group.session_timeout, group.is_refreshed) = (session_timeout, true);
+            group.timers.start(&member, now, session_timeout, None);
+            self.schedule(&id);
+        }
+    }
+
+    /// Returns the records that remove the members whose sessions have expired, if a share group has this id.
+    pub(super) fn expire_share_members(&self, id: &GroupId, now: MonotonicMillis, topics: &dyn Topics) -> Vec<Record> {
+        let Some(group) = self.share_groups.get(id) else { return Vec::new() };
+        let expired: Vec<MemberId> = group.timers.expired(now).into_keys().collect();
+        let mut draft = self.share_draft(id);
+        if !expired.is_empty() {
+            instrumentation::reachable!("share group member is fenced after its session timeout");
+            draft.fence(&expired, topics);
+        }
+        draft.records
+    }
+}
