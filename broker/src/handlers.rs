@@ -73,6 +73,8 @@ mod remove_raft_voter;
 mod replica_read;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod share_acknowledge;
+mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
 mod share_state;
@@ -95,6 +97,7 @@ use crate::{
     metadata_cache::MetadataCache,
     replica_manager::ReplicaManager,
     share_coordinator::{ShareCoordinator, dead_letters::DeadLetterWriter, persister::SharePersister},
+    share_partitions::SharePartitionManager,
     topic_configs::TopicConfigCache,
     transaction_coordinator::{
         TransactionCoordinator,
@@ -173,6 +176,8 @@ pub struct Services {
     pub quotas: QuotaManager,
     /// The incremental fetch sessions of followers and consumers.
     pub fetch_sessions: Lock<FetchSessionCache>,
+    /// The share sessions, and the share partitions that this broker leads.
+    pub shares: Arc<SharePartitionManager>,
     producer_ids: ProducerIdManager,
     topic_configs: TopicConfigCache,
     validation_slots: produce::ValidationSlots,
@@ -204,6 +209,12 @@ impl Services {
         let dead_letters =
             Arc::new(DeadLetterWriter::new(&brokers, properties, &metadata, &partitions, &auto_creation));
         let coordinator = GroupCoordinator::new(node_id, properties, partitions.clone(), share_persister.clone());
+        let shares = SharePartitionManager::new(
+            properties.clone(),
+            metadata.clone(),
+            share_persister.clone(),
+            dead_letters.clone(),
+        );
         let marker_writer = MarkerWriter::new(partitions.clone(), coordinator.clone());
         let markers = MarkerSender::new(&brokers, metadata.clone(), marker_writer.clone());
         let transactions = TransactionCoordinator::new(node_id, properties, partitions.clone(), markers);
@@ -212,6 +223,7 @@ impl Services {
                 LockRank::FetchSessions,
                 FetchSessionCache::new(server_config.fetch_session_slots),
             ),
+            shares,
             server_config,
             verifier: TransactionVerifier::new(&config, &brokers, metadata.clone(), transactions.clone()),
             metadata,

@@ -28,6 +28,7 @@ mod lifecycle;
 mod metadata_cache;
 mod report;
 mod server;
+mod share_partitions;
 mod topic_configs;
 
 pub use broker_event as event;
@@ -338,6 +339,7 @@ impl Broker {
             () = async { partitions.any_directory_hangs().await; time::sleep(BLOCKED_TASKS_WAIT).await } => {}
         }
         services.share_coordinator.stop();
+        services.shares.stop();
         services.transactions.stop();
         services.coordinator.stop();
         self.stop_heartbeats.request();
@@ -439,6 +441,7 @@ async fn follow_metadata(services: Arc<Services>, source: MetadataSource, stop: 
         services.partitions.apply(image, changes);
         report_cordon(&services, image);
         services.share_coordinator.apply(image, changes);
+        services.shares.apply(image, changes);
         services.coordinator.apply(image, changes);
         services.transactions.apply(image, changes);
     };

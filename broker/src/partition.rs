@@ -30,7 +30,7 @@ pub mod repair;
 pub mod replicating;
 mod stalls;
 pub mod state;
-mod summary;
+pub(crate) mod summary;
 mod throttling;
 pub mod transactions;
 

@@ -32,6 +32,7 @@ pub(crate) fn write(out: &mut MetricWriter<'_>, services: &Services, all_partiti
     groups(out, services)?;
     transactions(out, services, &replicas)?;
     held_by_clients(out, &services.partitions)?;
+    services.shares.write_metrics(out)?;
     cleaner(out, &services.partitions, &replicas)?;
     directories(out, &services.partitions)?;
     if all_partitions || counts.all <= PARTITION_SERIES_MAX {

@@ -148,4 +148,8 @@ impl RequestHandler for BrokerHandler {
     ) -> BoxFuture<'a, Result<(), HandshakeError>> {
         Box::pin(proof::receive(self, handshake, info))
     }
+
+    fn on_close<'a>(&'a self, info: &'a ConnectionInfo) -> BoxFuture<'a, ()> {
+        Box::pin(async { self.services.shares.on_disconnection(info) })
+    }
 }

@@ -6,7 +6,7 @@
 //! A partition that is `busy` with a slow write delays no other.
 
 mod busy;
-mod encoding;
+pub(super) mod encoding;
 mod idle;
 mod selector;
 mod session;
@@ -34,7 +34,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use metadata::image::{Image, TopicImage};
 use protocol::{
     error_code::ErrorCode,
-    fetch_response::{FetchedPartition, FetchedTopic, NodeEndpoint},
+    fetch_response::{FetchedPartition, FetchedTopic},
     ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition},
     messages::FetchRequest,
 };
@@ -55,7 +55,7 @@ const TOPIC_IDS_SINCE: i16 = 13; // KIP-516: topics are identified by id.
 const REPLICA_STATE_SINCE: i16 = 15; // KIP-903: a follower sends its broker epoch.
 const CURRENT_LEADER_SINCE: i16 = 16; // KIP-951: a leadership error names the leader.
 /// The pause of a delayed fetch whose partitions changed while it read them.
-const BUSY_PAUSE: Duration = Duration::from_millis(1);
+pub(super) const BUSY_PAUSE: Duration = Duration::from_millis(1);
 /// The maximum number of concurrent disk prefetches for one fetch.
 const PREFETCHES_MAX: usize = 4;
 /// The bytes that a consumer fetch verifies before it yields to cheap requests. Hundreds can be ready at once.
@@ -513,13 +513,7 @@ impl Fetch {
                 response.topics.push(FetchedTopic { name: topic.name, topic_id: topic.topic_id, partitions });
             }
         }
-        let endpoint = |(node_id, host, port, rack): (BrokerId, &str, u16, Option<&str>)| NodeEndpoint {
-            node_id,
-            host: host.to_owned(),
-            port: i32::from(port),
-            rack: rack.map(str::to_owned),
-        };
-        response.node_endpoints = leaders.endpoints().map(endpoint).collect();
+        response.node_endpoints = encoding::endpoints(&leaders);
         encode(&self.context, response)
     }
 }
@@ -534,7 +528,7 @@ fn follower(request: &FetchRequest, version: i16) -> Option<(BrokerId, BrokerEpo
     BrokerId::from_wire(replica_id).map(|follower| (follower, BrokerEpoch(replica_epoch)))
 }
 
-fn bytes(count: i32) -> usize {
+pub(super) fn bytes(count: i32) -> usize {
     usize::try_from(count).unwrap_or(0)
 }
 

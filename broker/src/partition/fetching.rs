@@ -22,6 +22,7 @@ use crate::event::ReplicaEvent;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
 use protocol::internal::CompactionState;
+use protocol::record_batch::BatchHeader;
 use runtime::disk::{self, CacheMiss, DiskWork, PinMode};
 use runtime::sync::LockGuard;
 use runtime::{buggify, mutated, observe, sometimes};
@@ -170,6 +171,30 @@ impl Partition {
         let is_current = self.on_read_error(&error, fetched.generation);
         fetched.records = Some(prefix.filter(|_| is_current).ok_or(ReadError::Log(error))?);
         Ok(())
+    }
+
+    /// Like [`Self::verify`], but first drops the batches after the one that reaches `end`. Returns the others' headers.
+    ///
+    /// # Errors
+    /// See [`Self::verify`].
+    pub async fn verify_until(&self, end: Offset, fetched: &mut LogReadResult) -> Result<Vec<BatchHeader>, FetchError> {
+        let Some(records) = fetched.records.take() else { return Ok(Vec::new()) };
+        let scanned = match disk::cached_only(|| records.prefix_until(end)) {
+            Ok(scanned) => scanned,
+            Err(_) => self.on_disk_thread(DiskWork::Read, move || records.prefix_until(end)).await?,
+        };
+        let (prefix, mut headers) = scanned.map_err(|error| {
+            self.on_read_error(&error, fetched.generation);
+            ReadError::Log(error)
+        })?;
+        fetched.records = Some(prefix);
+        self.verify(DiskWork::Read, fetched).await?;
+        let (verified_bytes, mut bytes) = (fetched.records.as_ref().map_or(0, |records| records.slice.length), 0);
+        headers.retain(|header| {
+            bytes += header.size() as u64;
+            bytes <= verified_bytes
+        });
+        Ok(headers)
     }
 
     /// Makes the sending of these records fail if a truncation removes them, which closes the connection. Returns false

@@ -305,7 +305,7 @@ impl DelayedFetch {
     }
 
     /// Signals that more data may be available.
-    pub(super) fn notify(&self) {
+    pub(crate) fn notify(&self) {
         self.set_flag(READY);
     }
 

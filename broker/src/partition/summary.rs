@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// The state of a replica at the last release of its lock.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct ReplicaSummary {
+pub(crate) struct ReplicaSummary {
     pub is_leader: bool,
     pub awaits_first_leadership: bool,
     pub is_throttled_leader: bool,
@@ -68,7 +68,7 @@ impl Replica {
 }
 
 impl Partition {
-    pub(super) fn summary(&self) -> ReplicaSummary {
+    pub(crate) fn summary(&self) -> ReplicaSummary {
         *self.summary.lock()
     }
 

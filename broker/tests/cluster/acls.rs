@@ -4,6 +4,7 @@ use crate::{
     authentication::{authenticate, connect_as, start},
     authorization::{AUTHORIZER, error_codes},
     data::fetch_request,
+    share_delivery::share_fetch_request,
     support::{Cluster, RawConnection, batch, create_topic, eventually, list_offset, produce, run, text},
 };
 use client::Connection;
@@ -138,6 +139,19 @@ fn waiting_fetch_gets_no_record_that_was_written_after_its_acl_was_removed() {
         admin.call(&DeleteAclsRequest::default().with_filters(vec![filter(ANY)])).await.unwrap();
         produce(&admin, "orders", 0, batch(&["a"]), -1).await;
         assert_eq!(error_codes(&waiting.wait().await.unwrap()), [DENIED]);
+    });
+}
+
+#[test]
+fn share_fetch_and_its_acknowledgements_need_the_topic_as_well_as_the_group() {
+    run(5, || async {
+        let (_cluster, admin) = start(1, &[]).await;
+        let mut request = share_fetch_request("a", create_topic(&admin, "orders", 1, 1, &[]).await);
+        create(&admin, vec![acl(Read, ResourceType::Group, "workers")]).await;
+        let alice = connect_as("alice", 1).await;
+        assert_eq!(error_codes(&alice.call(&request).await.unwrap()), [DENIED]);
+        request.topics[0].partitions[0].acknowledgement_batches.push(Default::default());
+        assert_eq!(error_codes(&alice.call(&request.with_share_session_epoch(1)).await.unwrap()), [DENIED; 2]);
     });
 }
 

@@ -188,6 +188,8 @@ async fn send_group_requests(client: &mut Requester) {
     client.send(4, find.clone(), denied).await;
     client.send(4, find.with_key_type(1), &[TRANSACTION_DENIED]).await;
     client.send(9, JoinGroupRequest::default().with_group_id(readers()), denied).await;
+    client.send(2, ShareFetchRequest::default().with_group_id(Some(readers())), denied).await;
+    client.send(2, ShareAcknowledgeRequest::default().with_group_id(Some(readers())), denied).await;
     client.send(4, SyncGroupRequest::default().with_group_id(readers()), denied).await;
     client.send(4, HeartbeatRequest::default().with_group_id(readers()), denied).await;
     client.send(5, LeaveGroupRequest::default().with_group_id(readers()), denied).await;

@@ -24,6 +24,7 @@ mod read_replicas;
 mod responses;
 mod restarts;
 mod share_coordinator;
+mod share_delivery;
 mod share_groups;
 mod support;
 mod transaction_coordinator;

@@ -237,6 +237,8 @@ api_table! {
     DESCRIBE_TOPIC_PARTITIONS = 75 DescribeTopicPartitionsRequest 0..=0 CLIENT, broker describe_topic_partitions;
     SHARE_GROUP_HEARTBEAT = 76 ShareGroupHeartbeatRequest 1..=1 CLIENT, broker share_group_heartbeat;
     SHARE_GROUP_DESCRIBE = 77 ShareGroupDescribeRequest 1..=1 CLIENT, broker share_group_describe;
+    SHARE_FETCH = 78 ShareFetchRequest 1..=2 CLIENT, broker share_fetch;
+    SHARE_ACKNOWLEDGE = 79 ShareAcknowledgeRequest 1..=2 CLIENT, broker share_acknowledge;
     ADD_RAFT_VOTER = 80 AddRaftVoterRequest 0..=1 ADMIN, quorum add_raft_voter;
     REMOVE_RAFT_VOTER = 81 RemoveRaftVoterRequest 0..=0 ADMIN, quorum remove_raft_voter;
     INITIALIZE_SHARE_GROUP_STATE = 83 InitializeShareGroupStateRequest 0..=0 BROKERS, broker share_state;

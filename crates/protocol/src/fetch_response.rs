@@ -3,6 +3,10 @@
 //! A slice is opaque to the encoder, which needs only its length. It can be a memory buffer or a file region. For
 //! versions 4 to 18, the output is byte for byte the same as Kafka's.
 
+mod share;
+
+pub use share::{SharePartitionData, ShareResponseData};
+
 use crate::error_code::ErrorCode;
 use crate::frame::LENGTH_BYTES;
 use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
@@ -134,10 +138,7 @@ impl FetchResponseEncoder {
         len: impl Fn(&S) -> usize,
     ) -> Vec<ResponseChunk<S>> {
         assert!((4..=18).contains(&version), "unsupported Fetch version {version}");
-        let mut writer = Writer::new(version);
-        writer.out.put_i32(0);
-        writer.out.put_i32(correlation_id);
-        writer.end_of_struct();
+        let mut writer = Writer::new(version, correlation_id);
         writer.response(response, &len);
         writer.finish(&len)
     }
@@ -152,9 +153,14 @@ struct Writer<S> {
 }
 
 impl<S> Writer<S> {
-    fn new(version: i16) -> Self {
+    /// Starts a frame in the encoding of this version of Fetch.
+    fn new(version: i16, correlation_id: i32) -> Self {
         let out = BytesMut::with_capacity(256);
-        Self { version, flexible: version >= FLEXIBLE_SINCE, out, slices: Vec::new() }
+        let mut writer = Self { version, flexible: version >= FLEXIBLE_SINCE, out, slices: Vec::new() };
+        writer.out.put_i32(0);
+        writer.out.put_i32(correlation_id);
+        writer.end_of_struct();
+        writer
     }
 
     fn finish(mut self, len: &impl Fn(&S) -> usize) -> Vec<ResponseChunk<S>> {
@@ -199,27 +205,36 @@ impl<S> Writer<S> {
         }
         if self.version >= 16 && !response.node_endpoints.is_empty() {
             varint::put_unsigned(&mut self.out, 1);
-            let endpoints = response.node_endpoints;
-            self.tagged(0, |writer| {
-                writer.count(endpoints.len());
-                for endpoint in &endpoints {
-                    writer.endpoint(endpoint);
-                }
-            });
+            self.tagged(0, |writer| writer.endpoints(&response.node_endpoints));
         } else {
             self.end_of_struct();
         }
     }
 
-    fn endpoint(&mut self, endpoint: &NodeEndpoint) {
-        self.out.put_i32(endpoint.node_id.0);
-        self.string(&endpoint.host);
-        self.out.put_i32(endpoint.port);
-        match &endpoint.rack {
-            None => self.out.put_u8(0),
-            Some(rack) => self.string(rack),
+    fn endpoints(&mut self, endpoints: &[NodeEndpoint]) {
+        self.count(endpoints.len());
+        for endpoint in endpoints {
+            self.out.put_i32(endpoint.node_id.0);
+            self.string(&endpoint.host);
+            self.out.put_i32(endpoint.port);
+            self.nullable_string(endpoint.rack.as_deref());
+            self.end_of_struct();
         }
+    }
+
+    fn leader(&mut self, (leader_id, leader_epoch): (BrokerId, LeaderEpoch)) {
+        self.out.put_i32(leader_id.0);
+        self.out.put_i32(leader_epoch.0);
         self.end_of_struct();
+    }
+
+    fn records(&mut self, records: Vec<S>, len: &impl Fn(&S) -> usize) {
+        self.length(records.iter().map(len).sum());
+        for slice in records {
+            if len(&slice) > 0 {
+                self.slices.push((self.out.len(), slice));
+            }
+        }
     }
 
     fn partition(&mut self, partition: FetchedPartition<S>, len: &impl Fn(&S) -> usize) {
@@ -234,12 +249,7 @@ impl<S> Writer<S> {
         if self.version >= 11 {
             self.out.put_i32(partition.preferred_read_replica.0);
         }
-        self.length(partition.records.iter().map(len).sum());
-        for slice in partition.records {
-            if len(&slice) > 0 {
-                self.slices.push((self.out.len(), slice));
-            }
-        }
+        self.records(partition.records, len);
         if self.flexible {
             self.partition_tags(partition.diverging_epoch, partition.current_leader, partition.compaction);
         }
@@ -275,12 +285,8 @@ impl<S> Writer<S> {
                 writer.end_of_struct();
             });
         }
-        if let Some((leader_id, leader_epoch)) = leader {
-            self.tagged(1, |writer| {
-                writer.out.put_i32(leader_id.0);
-                writer.out.put_i32(leader_epoch.0);
-                writer.end_of_struct();
-            });
+        if let Some(leader) = leader {
+            self.tagged(1, |writer| writer.leader(leader));
         }
         if let Some(compaction) = compaction {
             self.tagged(CompactionState::TAG.unsigned_abs(), |writer| writer.out.put_slice(&compaction.encode()));
@@ -318,6 +324,14 @@ impl<S> Writer<S> {
             self.out.put_i16(text.len() as i16);
         }
         self.out.put_slice(text.as_bytes());
+    }
+
+    /// Writes a nullable string of a flexible version.
+    fn nullable_string(&mut self, text: Option<&str>) {
+        match text {
+            None => self.out.put_u8(0),
+            Some(text) => self.string(text),
+        }
     }
 
     /// Writes an empty tagged field section in flexible versions.

@@ -57,6 +57,8 @@ pub struct ConnectionInfo {
     pub heartbeat_senders: Lock<SortedSet<BrokerId>>,
     /// The monotonic time, in milliseconds, before which the connection's requests do not wait for new partitions.
     pub no_wait_before_ms: AtomicU64,
+    /// On a broker, the id by which share sessions refer to the connection; zero until it has used one.
+    pub share_connection_id: AtomicU64,
     /// The monotonic time, in nanoseconds, before which no further request is handled; zero if it was never throttled.
     muted_until_ns: AtomicU64,
 }
@@ -181,6 +183,7 @@ impl ConnectionInfo {
             metrics,
             heartbeat_senders,
             no_wait_before_ms,
+            share_connection_id: 0.into(),
             muted_until_ns,
         }
     }

@@ -3,7 +3,9 @@
 //!
 //! This crate does no I/O. Requests and the time go in; records, writes and responses come out.
 
+pub mod partition;
 pub mod record;
+pub mod sessions;
 pub mod shard;
 pub mod state;
 pub mod state_requests;

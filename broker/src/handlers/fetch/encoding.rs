@@ -1,9 +1,12 @@
-//! Builds and encodes the parts of a Fetch response.
+//! Builds and encodes the parts of a Fetch response. ShareFetch has some of the same.
 
+use crate::handlers::locate::CurrentLeaders;
 use crate::partition::{fetching::LogReadResult, state::IsolationLevel};
 use protocol::{
     error_code::ErrorCode,
-    fetch_response::{EpochEndOffset, FetchResponseData, FetchResponseEncoder, FetchedPartition, ResponseChunk},
+    fetch_response::{
+        EpochEndOffset, FetchResponseData, FetchResponseEncoder, FetchedPartition, NodeEndpoint, ResponseChunk,
+    },
     ids::{BrokerId, PartitionIndex},
 };
 use requests::context::{RequestContext, ResponseAction};
@@ -50,8 +53,24 @@ pub(super) fn encode(context: &RequestContext, response: FetchResponseData<FileS
     for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
         context.count_error(partition.error_code);
     }
-    let length = |slice: &FileSlice| usize::try_from(slice.length).unwrap_or(usize::MAX);
-    let chunks = FetchResponseEncoder::encode(context.correlation_id, context.api_version, response, length);
+    send(FetchResponseEncoder::encode(context.correlation_id, context.api_version, response, length))
+}
+
+pub(in crate::handlers) fn endpoints(leaders: &CurrentLeaders<'_>) -> Vec<NodeEndpoint> {
+    let endpoint = |(node_id, host, port, rack): (BrokerId, &str, u16, Option<&str>)| NodeEndpoint {
+        node_id,
+        host: host.to_owned(),
+        port: i32::from(port),
+        rack: rack.map(str::to_owned),
+    };
+    leaders.endpoints().map(endpoint).collect()
+}
+
+pub(in crate::handlers) fn length(slice: &FileSlice) -> usize {
+    usize::try_from(slice.length).unwrap_or(usize::MAX)
+}
+
+pub(in crate::handlers) fn send(chunks: Vec<ResponseChunk<FileSlice>>) -> ResponseAction {
     let mut chunks = chunks.into_iter();
     let head = match chunks.next() {
         Some(ResponseChunk::Bytes(head)) => head,

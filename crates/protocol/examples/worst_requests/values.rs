@@ -57,6 +57,7 @@ impl RequestWriter<'_> {
             (_, "group_id" | "group_ids") if is_consumer_protocol => "consumer",
             (_, "group_id" | "groups") => "classic",
             (_, "member_id") if is_consumer_protocol => "member",
+            (_, "member_id") if [api::SHARE_FETCH, api::SHARE_ACKNOWLEDGE].contains(&self.api.key) => "member",
             (_, "member_id") => "",
             (_, "protocol_type") => "consumer",
             ("configs", "name") if self.configures_groups() => "consumer.session.timeout.ms",
@@ -113,6 +114,8 @@ impl RequestWriter<'_> {
         match self.names() {
             // A joining member owns no partitions.
             (_, "topic_partitions") if self.api.key == api::CONSUMER_GROUP_HEARTBEAT => Some(0),
+            // The request that opens a share session acknowledges nothing.
+            (_, "acknowledgement_batches") if self.api.key == api::SHARE_FETCH => Some(0),
             (parent, _) if is_nullable && !parent.is_empty() => None,
             _ => Some(1),
         }

@@ -11,11 +11,11 @@ use crate::{
     error::{LogError, ReadError},
     gap_index::GapIndex,
     leader_epochs::EpochEntry,
-    segment::{BatchBoundary, BatchSpan, Segment, corrupt},
+    segment::{BatchBoundary, BatchSpan, HeaderIterator, Segment, corrupt},
 };
 use protocol::{
     ids::Offset,
-    record_batch::{HEADER_BYTES, check_crc},
+    record_batch::{BatchHeader, HEADER_BYTES, check_crc},
 };
 use runtime::disk::{File, FileSlice};
 use std::{io, ops::Range, sync::Arc};
@@ -36,6 +36,8 @@ pub struct LogSlice {
     pub next_offset: Offset,
     /// Whether the slice ends with its segment's last batch.
     pub ends_segment: bool,
+    /// The path of the segment's files without the suffix.
+    stem: Arc<str>,
     /// The data to verify the batches against, or `None` if this process wrote them recently.
     expected: Option<Box<SliceMetadata>>,
 }
@@ -43,8 +45,6 @@ pub struct LogSlice {
 /// The log metadata against which a slice is verified.
 #[derive(Clone, Debug)]
 struct SliceMetadata {
-    /// The path of the segment's files without the suffix.
-    stem: Arc<str>,
     /// The end of the segment, or the start of its next damaged range.
     end: BatchBoundary,
     /// The leader epochs in which the batches were written.
@@ -102,10 +102,34 @@ impl LogSlice {
                 base_offset: self.base_offset,
                 next_offset: valid.offset,
                 ends_segment: false,
+                stem: self.stem.clone(),
                 expected: None,
             });
             Box::new(InvalidSlice { error, prefix })
         })
+    }
+
+    /// Returns the prefix that ends with the first batch to reach the offset `end`, and its batch headers. They can be
+    /// trusted only as far as [`Self::check`] then succeeds. Blocks on a page cache miss.
+    ///
+    /// # Errors
+    /// If the first header cannot be read. A later one that cannot ends the prefix.
+    pub fn prefix_until(&self, end: Offset) -> Result<(Self, Vec<BatchHeader>), LogError> {
+        let FileSlice { file, position, length } = self.slice.clone();
+        let mut scan = HeaderIterator::new(file, self.stem.clone(), position, position + length);
+        let mut headers = Vec::<BatchHeader>::new();
+        while headers.last().is_none_or(|last| last.next_offset() < end) {
+            match scan.next() {
+                Ok(Some((header, _))) => headers.push(header),
+                Err(error) if headers.is_empty() => return Err(error),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        let mut prefix = self.clone();
+        prefix.slice.length = headers.iter().map(|header| header.size() as u64).sum();
+        prefix.next_offset = headers.last().map_or(self.next_offset, |last| last.next_offset().min(self.next_offset));
+        prefix.ends_segment &= prefix.slice.length == length;
+        Ok((prefix, headers))
     }
 
     /// Whether [`Self::check`] reads a gap index from its file.
@@ -116,8 +140,7 @@ impl LogSlice {
     /// Loads the slice's gap index entries into the page cache. Blocks, and leaves errors to [`Self::check`].
     pub fn load_gap_entries(&self) {
         let Some(expected) = &self.expected else { return };
-        let _ =
-            expected.gap_index.entries(&expected.stem, self.slice.position..self.slice.position + self.slice.length);
+        let _ = expected.gap_index.entries(&self.stem, self.slice.position..self.slice.position + self.slice.length);
     }
 
     /// Returns the number of bytes that [`Self::check`] reads.
@@ -130,10 +153,10 @@ impl LogSlice {
     /// the next header is consistent with it. Next to a gap the gap index must match too.
     fn check_against(&self, expected: &SliceMetadata, valid: &mut BatchBoundary) -> Result<(), LogError> {
         expected.before.as_ref().map_or(Ok(()), PreviousBatch::check)?;
-        let corrupt = |position, reason: String| corrupt(&expected.stem, position, reason);
+        let corrupt = |position, reason: String| corrupt(&self.stem, position, reason);
         let (mut at, end) = (self.slice.position, self.slice.position + self.slice.length);
         let mut reader = BatchReader::new(self.slice.file.clone(), end, CHECK_BYTES);
-        let gap_entries = expected.gap_index.entries(&expected.stem, at..end)?;
+        let gap_entries = expected.gap_index.entries(&self.stem, at..end)?;
         let mut offset = self.base_offset;
         // The caller has collected the aborted transactions only up to `next_offset`, which a corrupt header may lower.
         let mut advance = |position, offset| {
@@ -142,7 +165,7 @@ impl LogSlice {
             }
         };
         while at < end {
-            let header = read_valid(reader.header(at), &expected.stem, at)?;
+            let header = read_valid(reader.header(at), &self.stem, at)?;
             if header.base_offset < offset {
                 return Err(corrupt(at, format!("offset {} where {offset} was expected", header.base_offset)));
             }
@@ -154,7 +177,7 @@ impl LogSlice {
                 ));
             }
             gap_entries.check(&header, at).map_err(|reason| corrupt(at, reason))?;
-            let (_, bytes) = read_valid(reader.batch(at), &expected.stem, at)?;
+            let (_, bytes) = read_valid(reader.batch(at), &self.stem, at)?;
             runtime::mutated!("unchecked-reads", check_crc(&header, bytes), Ok(()))
                 .map_err(|error| corrupt(at, error.to_string()))?;
             if header.last_offset_delta < 0 {
@@ -175,7 +198,7 @@ impl LogSlice {
         }
         let next = if at < expected.end.position {
             let mut following = BatchReader::new(self.slice.file.clone(), expected.end.position, HEADER_BYTES);
-            read_valid(following.header(at), &expected.stem, at)?.base_offset
+            read_valid(following.header(at), &self.stem, at)?.base_offset
         } else {
             expected.end.offset
         };
@@ -288,7 +311,14 @@ impl Log {
         let is_recent = before.is_none() && is_verified(segment, &slice);
         let expected =
             (!is_recent).then(|| self.expected(segment, base_offset..next_offset, start.position..end, before));
-        Ok(LogSlice { slice, base_offset, next_offset, ends_segment: end == segment.size, expected })
+        Ok(LogSlice {
+            slice,
+            base_offset,
+            next_offset,
+            ends_segment: end == segment.size,
+            stem: segment.stem().clone(),
+            expected,
+        })
     }
 
     /// Reads only the batch that contains `from`, if it ends below `bound`. Unlike [`Self::read`] it scans no later
@@ -308,6 +338,7 @@ impl Log {
             base_offset,
             next_offset,
             ends_segment: end == segment.size,
+            stem: segment.stem().clone(),
             expected: Some(self.expected(segment, base_offset..next_offset, position..end, before)),
         }))
     }
@@ -325,7 +356,6 @@ impl Log {
         let epochs = entries[first.min(after)..after].to_vec();
         let end = segment.intact_end(positions.start);
         Box::new(SliceMetadata {
-            stem: segment.stem().clone(),
             end,
             epochs,
             has_gaps: self.gaps,
@@ -378,5 +408,12 @@ impl Log {
 
 fn empty(segment: &Segment, from: Offset) -> LogSlice {
     let slice = FileSlice { file: segment.file.clone(), position: segment.size, length: 0 };
-    LogSlice { slice, base_offset: from, next_offset: from, ends_segment: false, expected: None }
+    LogSlice {
+        slice,
+        base_offset: from,
+        next_offset: from,
+        ends_segment: false,
+        stem: segment.stem().clone(),
+        expected: None,
+    }
 }

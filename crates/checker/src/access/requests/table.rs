@@ -156,6 +156,15 @@ pub static TENANT_APIS: &[TenantApi] = &[
         .or_on_cluster(Describe)
         .with(&[("states_filter", Empty), ("types_filter", Empty)])
         .listing("group_id", Group, false),
+    row(api::SHARE_FETCH, &[(Read, Group), (Read, Topic)]).on(Existing).with(&[
+        ("member_id", Text("tenant")),
+        ("topic_id", TopicId),
+        ("partition_index", ABSENT),
+        ("acknowledgement_batches", Empty),
+        ("forgotten_topics_data", Empty),
+    ]),
+    // Its topics are authorized only within a session.
+    row(api::SHARE_ACKNOWLEDGE, &[(Read, Group)]).with(&[("topics", Empty)]),
     // Producers and transactions
     row(api::FIND_COORDINATOR, &[(Describe, TransactionalId)])
         .named("of a transaction")

@@ -1,0 +1,232 @@
+//! One share partition in one leader epoch: its delivery state, and what waits for that, behind one lock.
+
+use super::{SharePartitionManager, metrics::DeliveryMetrics};
+use crate::{
+    metadata_cache::MetadataCache,
+    partition::{Partition, context::monotonic_now, purgatory::DelayedFetch, summary::ReplicaSummary},
+};
+use collections::SortedMap;
+use metadata::config::{Properties, share::ShareGroupConfig};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{LeaderEpoch, MetadataOffset, MonotonicMillis},
+    share::{DeliveryState, SharePartitionKey},
+};
+use runtime::{
+    sometimes,
+    sync::{AsyncMutex, Lock, LockGuard, LockRank, Notify, oneshot},
+    time::{self, Instant},
+};
+use shares::partition::{AcknowledgeError, Acknowledgements, DeliveryConfig, SharePartitionState};
+use std::sync::{Arc, Weak};
+
+/// One group's view of a partition that this broker leads.
+pub(crate) struct SharePartition {
+    pub(super) key: SharePartitionKey,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) replica: Arc<Partition>,
+    pub(super) metrics: Arc<DeliveryMetrics>,
+    /// Held from the choice of offsets to their acquisition, so that members do not read the same records for nothing.
+    pub(super) fetch_turn: AsyncMutex<()>,
+    /// Notified when there is something to write or to compare.
+    pub(super) store_due: Notify,
+    /// Notified when a lock ends before [`Delivery::alarm`].
+    pub(super) alarm_moved: Notify,
+    pub(super) dead_letters_due: Notify,
+    pub(super) closed: Notify,
+    properties: Arc<Properties>,
+    metadata: MetadataCache,
+    delivery: Lock<Delivery>,
+}
+
+/// The contents of a share partition's lock.
+pub(super) struct Delivery {
+    /// `None` while the state loads, and after the end.
+    pub state: Option<SharePartitionState>,
+    /// Why the share partition has ended.
+    pub error: Option<ErrorCode>,
+    pub config: ShareGroupConfig,
+    /// The image from which `config` comes.
+    config_offset: MetadataOffset,
+    /// The acknowledgements that the next write confirms.
+    pub unconfirmed: Vec<oneshot::Sender<()>>,
+    pub delayed_fetches: Vec<Weak<DelayedFetch>>,
+    /// The number of reads of the stored state that have started.
+    pub reads: u64,
+    pub is_read_due: bool,
+    /// The members that get no records yet, each with the number of the read that it waits for.
+    pub newcomers: SortedMap<Arc<str>, u64>,
+    /// When the task next looks for expired locks.
+    pub alarm: MonotonicMillis,
+}
+
+/// Acknowledgements that are applied, but perhaps not stored yet.
+pub(crate) struct PendingAcknowledgement(Option<oneshot::Receiver<()>>);
+
+impl PendingAcknowledgement {
+    /// Waits until the share coordinator has committed them.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER` if the leader has discarded its state, and `COORDINATOR_NOT_AVAILABLE` at the deadline.
+    /// The acknowledgements may take effect nevertheless.
+    pub(crate) async fn confirmed(self, deadline: Instant) -> Result<(), ErrorCode> {
+        let Some(stored) = self.0 else { return Ok(()) };
+        let stored = time::timeout_at(deadline, stored).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+        sometimes!(stored.is_err(), "an acknowledgement waited when its share partition ended");
+        stored.map_err(|_| ErrorCode::NotLeaderOrFollower)
+    }
+}
+
+impl Delivery {
+    pub fn delivery_config(&self) -> DeliveryConfig {
+        let config = &self.config;
+        DeliveryConfig {
+            lock_duration_ms: config.record_lock_duration.as_millis() as u64,
+            delivery_count_limit: config.delivery_count_limit,
+            record_locks_max: config.record_locks_max,
+            allows_renewal: config.allows_renewal,
+            has_dead_letter_topic: config.dead_letter_topic.is_some(),
+        }
+    }
+
+    pub fn wake_fetches(&mut self) {
+        self.delayed_fetches.drain(..).filter_map(|fetch| fetch.upgrade()).for_each(|fetch| fetch.notify());
+    }
+
+    /// Drops the state with all its locks, and fails the acknowledgements that wait.
+    pub fn discard(&mut self) {
+        self.state = None;
+        self.unconfirmed.clear();
+    }
+}
+
+impl SharePartition {
+    pub(super) fn new(
+        manager: &SharePartitionManager,
+        group_id: &str,
+        replica: Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+    ) -> Self {
+        let image = manager.metadata.image();
+        let delivery = Delivery {
+            state: None,
+            error: None,
+            config: ShareGroupConfig::of(&image, &manager.properties, group_id),
+            config_offset: image.offset(),
+            unconfirmed: Vec::new(),
+            delayed_fetches: Vec::new(),
+            reads: 0,
+            is_read_due: false,
+            newcomers: SortedMap::new(),
+            alarm: MonotonicMillis(0),
+        };
+        Self {
+            key: SharePartitionKey { group_id: group_id.to_owned(), tp: replica.id() },
+            leader_epoch,
+            replica,
+            metrics: manager.metrics.clone(),
+            fetch_turn: AsyncMutex::new(()),
+            store_due: Notify::new(),
+            alarm_moved: Notify::new(),
+            dead_letters_due: Notify::new(),
+            closed: Notify::new(),
+            properties: manager.properties.clone(),
+            metadata: manager.metadata.clone(),
+            delivery: Lock::new(LockRank::SharePartition, delivery),
+        }
+    }
+
+    /// Takes the lock, and brings the configuration up to date.
+    pub(super) fn lock(&self) -> LockGuard<'_, Delivery> {
+        let (mut delivery, image) = (self.delivery.lock(), self.metadata.image());
+        if std::mem::replace(&mut delivery.config_offset, image.offset()) != image.offset() {
+            delivery.config = ShareGroupConfig::of(&image, &self.properties, &self.key.group_id);
+            let config = delivery.delivery_config();
+            if let Some(state) = &mut delivery.state {
+                state.config = config;
+            }
+        }
+        delivery
+    }
+
+    /// Returns the replica's offsets.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER` if it no longer leads in this leader epoch.
+    pub(super) fn leadership(&self) -> Result<ReplicaSummary, ErrorCode> {
+        let summary = self.replica.summary();
+        let is_current = summary.is_leader && summary.leader_epoch == self.leader_epoch;
+        if is_current { Ok(summary) } else { Err(ErrorCode::NotLeaderOrFollower) }
+    }
+
+    /// Tells the task of the work that a change of the state has made.
+    pub(super) fn schedule(&self, delivery: &Delivery) {
+        let Some(state) = &delivery.state else { return };
+        if state.has_queued_changes() {
+            self.store_due.notify_one();
+        }
+        if state.next_expiry().is_some_and(|expiry| expiry < delivery.alarm) {
+            self.alarm_moved.notify_one();
+        }
+    }
+
+    /// Holds back a member that has added this partition to its session until the state is known to be current.
+    pub(super) fn admit(&self, member_id: &Arc<str>) {
+        let delivery = &mut *self.lock();
+        delivery.newcomers.insert(member_id.clone(), delivery.reads + 1);
+        delivery.is_read_due = true;
+        self.store_due.notify_one();
+    }
+
+    /// Applies a member's acknowledgements.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER`, and those of [`SharePartitionState::acknowledge`]. None of them is applied then.
+    pub(crate) fn acknowledge(
+        &self,
+        member_id: &Arc<str>,
+        acknowledgements: &Acknowledgements,
+    ) -> Result<PendingAcknowledgement, AcknowledgeError> {
+        let (delivery, now) = (&mut *self.lock(), monotonic_now());
+        self.leadership()?;
+        self.expire(delivery, now);
+        let state = delivery.state.as_mut().ok_or(delivery.error.unwrap_or(ErrorCode::InvalidRecordState))?;
+        let changed = state.acknowledge(member_id, acknowledgements, now)?;
+        self.metrics.count_acknowledgements(acknowledgements, state.start_offset());
+        self.schedule(delivery);
+        if changed.iter().all(|batch| batch.state == DeliveryState::Acquired) {
+            return Ok(PendingAcknowledgement(None));
+        }
+        let (confirm, confirmed) = oneshot::channel();
+        delivery.unconfirmed.push(confirm);
+        Ok(PendingAcknowledgement(Some(confirmed)))
+    }
+
+    /// Releases the records whose locks have expired.
+    pub(super) fn expire(&self, delivery: &mut Delivery, now: MonotonicMillis) {
+        let Some(state) = &mut delivery.state else { return };
+        let expired = state.expire(now);
+        if !expired.is_empty() {
+            self.metrics.count_expired(&expired);
+            self.schedule(delivery);
+        }
+    }
+
+    /// Releases the records of a member whose session has ended.
+    pub(super) fn release(&self, member_id: &str) {
+        let delivery = &mut *self.lock();
+        delivery.newcomers.remove(member_id);
+        let Some(state) = &mut delivery.state else { return };
+        state.release(member_id);
+        self.schedule(delivery);
+    }
+
+    /// Ends the share partition and its task. Fetches that still refer to it get `error`.
+    pub(super) fn close(&self, error: ErrorCode) {
+        let mut delivery = self.lock();
+        delivery.error.get_or_insert(error);
+        delivery.discard();
+        delivery.wake_fetches();
+        self.closed.notify_one();
+    }
+}

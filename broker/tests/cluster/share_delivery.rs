@@ -1,0 +1,188 @@
+//! Protocol-level tests of ShareFetch and ShareAcknowledge: locks, sessions, resets and leader failover.
+
+use crate::{
+    authorization::error_codes,
+    support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, produce, run, text},
+};
+use client::Connection;
+use protocol::{
+    error_code::ErrorCode,
+    ids::TopicId,
+    messages::*,
+    record_batch::batches,
+    share::AcknowledgeType::{self, Accept, Reject, Release, Renew},
+};
+use runtime::time;
+use std::time::Duration;
+
+/// The first offset, the last offset and the delivery count of acquired records.
+type Acquired = Vec<(i64, i64, i16)>;
+
+/// A share session of the group `workers` on `orders-0`.
+struct Member {
+    connection: Connection,
+    id: &'static str,
+    topic_id: TopicId,
+    epoch: i32,
+}
+
+/// Returns a request that opens a session on partition 0 of a topic.
+pub fn share_fetch_request(member_id: &str, topic_id: TopicId) -> ShareFetchRequest {
+    let topic = share_fetch_request::FetchTopic::default().with_topic_id(topic_id.0);
+    ShareFetchRequest::default()
+        .with_group_id(Some(GroupId(text("workers"))))
+        .with_member_id(Some(text(member_id)))
+        .with_max_wait_ms(3_000)
+        .with_max_records(100)
+        .with_share_acquire_mode(1)
+        .with_topics(vec![topic.with_partitions(vec![Default::default()])])
+}
+
+impl Member {
+    async fn new(admin: &Connection, id: &'static str, topic_id: TopicId) -> Self {
+        Self { connection: connect_to_leader(admin, "orders").await, id, topic_id, epoch: 0 }
+    }
+
+    async fn fetch_partition(&mut self, records_max: i32) -> share_fetch_response::PartitionData {
+        let request = share_fetch_request(self.id, self.topic_id).with_share_session_epoch(self.epoch);
+        self.epoch += 1;
+        let mut response = self.connection.call_at(2, &request.with_max_records(records_max)).await.unwrap();
+        assert_eq!((error_codes(&response), response.acquisition_lock_timeout_ms), (vec![], 30_000));
+        response.responses.remove(0).partitions.remove(0)
+    }
+
+    async fn fetch(&mut self, records_max: i32) -> Acquired {
+        let acquired = self.fetch_partition(records_max).await.acquired_records;
+        acquired.iter().map(|range| (range.first_offset, range.last_offset, range.delivery_count)).collect()
+    }
+
+    /// Sends the oldest version that has these types.
+    async fn acknowledge(&mut self, first_offset: i64, types: &[AcknowledgeType]) -> Vec<ErrorCode> {
+        use share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
+        let batch = AcknowledgementBatch::default()
+            .with_first_offset(first_offset)
+            .with_last_offset(first_offset + types.len() as i64 - 1)
+            .with_acknowledge_types(types.iter().map(|kind| *kind as i8).collect());
+        let partition = AcknowledgePartition::default().with_acknowledgement_batches(vec![batch]);
+        let topic = AcknowledgeTopic::default().with_topic_id(self.topic_id.0).with_partitions(vec![partition]);
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(GroupId(text("workers"))))
+            .with_member_id(Some(text(self.id)))
+            .with_share_session_epoch(self.epoch)
+            .with_is_renew_ack(types.contains(&Renew))
+            .with_topics(vec![topic]);
+        self.epoch += 1;
+        error_codes(&self.connection.call_at(1 + i16::from(request.is_renew_ack), &request).await.unwrap())
+    }
+}
+
+/// Initializes the share partition, as the group coordinator does. A start offset of -1 leaves the choice to the leader.
+async fn initialize(admin: &Connection, topic_id: TopicId, state_epoch: i32, start_offset: i64) {
+    use initialize_share_group_state_request::{InitializeStateData, PartitionData};
+    let partition = PartitionData::default().with_state_epoch(state_epoch).with_start_offset(start_offset);
+    let topic = InitializeStateData::default().with_topic_id(topic_id.0).with_partitions(vec![partition]);
+    let request = InitializeShareGroupStateRequest::default().with_group_id(text("workers")).with_topics(vec![topic]);
+    let key = text(&format!("workers:{topic_id}:0"));
+    let find = FindCoordinatorRequest::default().with_key_type(2).with_coordinator_keys(vec![key]);
+    eventually("the share coordinator", async || {
+        let found = admin.call(&find).await.unwrap().coordinators.remove(0);
+        found.error_code == 0
+            && error_codes(&Cluster::connect(found.node_id.0).await.call(&request).await.unwrap()).is_empty()
+    })
+    .await;
+}
+
+/// Appends three batches of two records.
+async fn append(admin: &Connection) {
+    let connection = connect_to_leader(admin, "orders").await;
+    for _ in 0..3 {
+        assert_eq!(produce(&connection, "orders", 0, batch(&["a", "b"]), -1).await.error_code, 0);
+    }
+}
+
+async fn start(start_offset: i64) -> (Cluster, Connection, TopicId) {
+    let cluster = Cluster::start_with(3, &[("share.coordinator.state.topic.num.partitions", "1")]);
+    let admin = cluster.connect_when_ready().await;
+    let topic_id = create_topic(&admin, "orders", 1, 3, &[]).await;
+    append(&admin).await;
+    initialize(&admin, topic_id, 1, start_offset).await;
+    (cluster, admin, topic_id)
+}
+
+/// Powers the leader off, and returns a connection to another broker.
+async fn fail_over(cluster: &mut Cluster, admin: &Connection) -> Connection {
+    let old = leader(admin, "orders", 0).await;
+    cluster.power_off(old);
+    let admin = Cluster::connect(old % 3 + 1).await;
+    eventually("a new leader", async || ![old, -1].contains(&leader(&admin, "orders", 0).await)).await;
+    admin
+}
+
+#[test]
+fn record_has_one_holder_until_its_lock_or_its_connection_ends() {
+    run(1, || async {
+        let (_cluster, admin, id) = start(1).await;
+        let (mut a, mut b) = (Member::new(&admin, "a", id).await, Member::new(&admin, "b", id).await);
+        assert_eq!(a.fetch(2).await, [(1, 2, 1)]);
+        let records = b.fetch_partition(1).await.records.unwrap();
+        assert_eq!(batches(&records).count(), 1, "only the batch of offset 3 is sent");
+        assert_eq!(b.acknowledge(2, &[Accept, Accept]).await, [ErrorCode::InvalidRecordState]);
+        assert_eq!(b.acknowledge(3, &[Reject]).await, []);
+
+        time::sleep(Duration::from_secs(20)).await;
+        assert_eq!(a.acknowledge(1, &[Renew]).await, []);
+        assert_eq!(b.fetch(9).await, [(4, 5, 1)]);
+        time::sleep(Duration::from_secs(8)).await;
+        assert_eq!(b.fetch(9).await, [(2, 2, 2)], "the lock expires while the fetch waits");
+        drop(a);
+        assert_eq!(b.fetch(9).await, [(1, 1, 2)]);
+    });
+}
+
+#[test]
+fn new_leader_delivers_only_what_was_not_accepted() {
+    run(2, || async {
+        let (mut cluster, admin, id) = start(0).await;
+        let mut member = Member::new(&admin, "a", id).await;
+        assert_eq!(member.fetch(9).await, [(0, 5, 1)]);
+        assert_eq!(member.acknowledge(1, &[Accept, Release, Reject]).await, []);
+        let admin = fail_over(&mut cluster, &admin).await;
+        assert_eq!(Member::new(&admin, "b", id).await.fetch(9).await, [(0, 0, 1), (2, 2, 2), (4, 5, 1)]);
+    });
+}
+
+#[test]
+fn latest_start_offset_survives_failover_before_any_acknowledgement() {
+    run(3, || async {
+        let (mut cluster, admin, id) = start(-1).await;
+        assert_eq!(Member::new(&admin, "a", id).await.fetch(9).await, []);
+        append(&admin).await;
+        let admin = fail_over(&mut cluster, &admin).await;
+        assert_eq!(Member::new(&admin, "b", id).await.fetch(9).await, [(6, 11, 1)]);
+    });
+}
+
+#[test]
+fn new_session_sees_a_reset_while_an_old_session_is_open() {
+    run(4, || async {
+        let (_cluster, admin, id) = start(3).await;
+        let mut old = Member::new(&admin, "a", id).await;
+        assert_eq!(old.fetch(1).await, [(3, 3, 1)]);
+        initialize(&admin, id, 2, 0).await;
+        assert_eq!(Member::new(&admin, "b", id).await.fetch(9).await, [(0, 5, 1)]);
+        assert_eq!(old.acknowledge(3, &[Accept]).await, [ErrorCode::InvalidRecordState]);
+    });
+}
+
+#[test]
+fn follower_names_the_leader() {
+    run(5, || async {
+        let (_cluster, admin, id) = start(0).await;
+        let leader = leader(&admin, "orders", 0).await;
+        let request = share_fetch_request("a", id).with_share_acquire_mode(0);
+        let response = Cluster::connect(leader % 3 + 1).await.call_at(1, &request).await.unwrap();
+        assert_eq!(error_codes(&response), [ErrorCode::NotLeaderOrFollower]);
+        assert_eq!(response.responses[0].partitions[0].current_leader.leader_id, leader);
+        assert_eq!(response.node_endpoints[0].node_id.0, leader);
+    });
+}

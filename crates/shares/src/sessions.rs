@@ -1,0 +1,216 @@
+//! Pure. The share sessions of a broker (`ShareSessionCache.java`): one for each group and member, with the partitions
+//! that the member fetches here.
+//!
+//! A ShareFetch with epoch 0 opens a session, each later request has the next epoch, and epoch -1 closes it. So does
+//! the end of the connection that opened it. A new session replaces the member's old one, and inherits its locks.
+
+use collections::{SortedMap, SortedSet};
+use instrumentation::reachable;
+use protocol::{error_code::ErrorCode, ids::TopicPartition};
+use std::sync::Arc;
+
+/// The share session epoch that opens a session.
+pub const INITIAL_EPOCH: i32 = 0;
+/// The share session epoch that closes a session.
+pub const FINAL_EPOCH: i32 = -1;
+/// The most partitions in one session, which is as many as a request can name. They need not exist.
+const SESSION_PARTITIONS_MAX: usize = 100_000;
+/// The most partitions in all sessions.
+const PARTITIONS_MAX: usize = 2_000_000;
+
+/// A member of a share group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ShareSessionKey {
+    /// The id of the group.
+    pub group_id: Arc<str>,
+    /// The id that the member has chosen.
+    pub member_id: Arc<str>,
+}
+
+/// Identifies a connection among all that a broker has accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConnectionId(pub u64);
+
+/// What a ShareFetch or a ShareAcknowledge request says about its session.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionUpdate<'a> {
+    /// The share session epoch.
+    pub epoch: i32,
+    /// The partitions to fetch from now on.
+    pub added: &'a [TopicPartition],
+    /// The partitions to fetch no longer.
+    pub forgotten: &'a [TopicPartition],
+}
+
+#[derive(Debug)]
+struct ShareSession {
+    connection: ConnectionId,
+    next_epoch: i32,
+    partitions: SortedSet<TopicPartition>,
+    /// The number of fetches so far.
+    fetches: usize,
+}
+
+/// The open share sessions. None is evicted to make room for another.
+#[derive(Debug)]
+pub struct ShareSessionCache {
+    sessions: SortedMap<ShareSessionKey, ShareSession>,
+    sessions_max: usize,
+    partition_count: usize,
+}
+
+#[instrumentation::mutate]
+impl ShareSessionCache {
+    /// Creates a cache for `group.share.max.share.sessions` sessions.
+    pub fn new(sessions_max: usize) -> Self {
+        Self { sessions: SortedMap::new(), sessions_max, partition_count: 0 }
+    }
+
+    /// Returns the number of sessions, and of the partitions in them.
+    pub fn counts(&self) -> (usize, usize) {
+        (self.sessions.len(), self.partition_count)
+    }
+
+    /// Opens or continues a session, and returns the partitions that are new in it. After [`FINAL_EPOCH`] the caller
+    /// applies the last acknowledgements, and calls [`Self::close`].
+    ///
+    /// # Errors
+    /// `SHARE_SESSION_NOT_FOUND`, `INVALID_SHARE_SESSION_EPOCH` or `SHARE_SESSION_LIMIT_REACHED`. Nothing has changed.
+    pub fn update(
+        &mut self,
+        key: &ShareSessionKey,
+        connection: ConnectionId,
+        SessionUpdate { epoch, added, forgotten }: SessionUpdate<'_>,
+    ) -> Result<Vec<TopicPartition>, ErrorCode> {
+        if epoch == INITIAL_EPOCH {
+            return self.open(key, connection, added).map(|()| added.to_vec());
+        }
+        let session = self.sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
+        if epoch == FINAL_EPOCH {
+            return Ok(Vec::new());
+        }
+        if epoch != session.next_epoch {
+            return Err(ErrorCode::InvalidShareSessionEpoch);
+        }
+        let new: Vec<_> = added.iter().filter(|tp| !session.partitions.contains(tp)).copied().collect();
+        let before = session.partitions.len();
+        if before + new.len() > SESSION_PARTITIONS_MAX || self.partition_count + new.len() > PARTITIONS_MAX {
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
+        session.partitions.extend(new.iter().copied());
+        for tp in forgotten {
+            session.partitions.remove(tp);
+        }
+        self.partition_count = self.partition_count - before + session.partitions.len();
+        session.next_epoch = epoch.checked_add(1).unwrap_or(1);
+        Ok(new)
+    }
+
+    fn open(
+        &mut self,
+        key: &ShareSessionKey,
+        connection: ConnectionId,
+        tps: &[TopicPartition],
+    ) -> Result<(), ErrorCode> {
+        let partitions: SortedSet<_> = tps.iter().copied().collect();
+        let replaced = self.sessions.get(key).map(|session| session.partitions.len());
+        let partition_count = self.partition_count - replaced.unwrap_or(0) + partitions.len();
+        if replaced.is_none() && self.sessions.len() >= self.sessions_max || partition_count > PARTITIONS_MAX {
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
+        self.partition_count = partition_count;
+        if self
+            .sessions
+            .insert(key.clone(), ShareSession { connection, next_epoch: 1, partitions, fetches: 0 })
+            .is_some()
+        {
+            reachable!("a member replaced its share session");
+        }
+        Ok(())
+    }
+
+    /// Returns the partitions for the session's next fetch. Each is the first in turn, so that none starves.
+    pub fn next_fetch(&mut self, key: &ShareSessionKey) -> Vec<TopicPartition> {
+        let Some(session) = self.sessions.get_mut(key) else { return Vec::new() };
+        let mut partitions: Vec<_> = session.partitions.iter().copied().collect();
+        partitions.rotate_left(session.fetches % session.partitions.len().max(1));
+        session.fetches = session.fetches.wrapping_add(1);
+        partitions
+    }
+
+    /// Returns whether a member of this group has a session.
+    pub fn has_group(&self, group_id: &str) -> bool {
+        let first = ShareSessionKey { group_id: group_id.into(), member_id: "".into() };
+        self.sessions.range(first..).next().is_some_and(|(key, _)| *key.group_id == *group_id)
+    }
+
+    /// Returns the connection that opened the member's session.
+    pub fn connection(&self, key: &ShareSessionKey) -> Option<ConnectionId> {
+        self.sessions.get(key).map(|session| session.connection)
+    }
+
+    /// Returns the sessions that end with a connection. A member's later session on another is not among them.
+    pub fn opened_by(&self, connection: ConnectionId) -> Vec<ShareSessionKey> {
+        let sessions = self.sessions.iter().filter(|(_, session)| session.connection == connection);
+        sessions.map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Removes a session.
+    pub fn close(&mut self, key: &ShareSessionKey) {
+        self.partition_count -= self.sessions.remove(key).map_or(0, |session| session.partitions.len());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::ids::{PartitionIndex, TopicId};
+
+    const FIRST: ConnectionId = ConnectionId(1);
+
+    fn key(member_id: &str) -> ShareSessionKey {
+        ShareSessionKey { group_id: "jobs".into(), member_id: member_id.into() }
+    }
+
+    fn tp(index: i32) -> TopicPartition {
+        TopicPartition { topic_id: TopicId::ZERO, partition: PartitionIndex(index) }
+    }
+
+    fn adding(epoch: i32, added: &[TopicPartition]) -> SessionUpdate<'_> {
+        SessionUpdate { epoch, added, forgotten: &[] }
+    }
+
+    #[test]
+    fn session_follows_epochs_and_rotates_its_partitions() {
+        let (mut cache, a) = (ShareSessionCache::new(1), &key("a"));
+        assert_eq!(cache.update(a, FIRST, adding(FINAL_EPOCH, &[])), Err(ErrorCode::ShareSessionNotFound));
+        cache.update(a, FIRST, adding(0, &[tp(0), tp(1)])).unwrap();
+        assert_eq!(cache.update(a, FIRST, adding(2, &[])), Err(ErrorCode::InvalidShareSessionEpoch));
+        let update = SessionUpdate { epoch: 1, added: &[tp(1), tp(2)], forgotten: &[tp(0)] };
+        assert_eq!(cache.update(a, FIRST, update), Ok(vec![tp(2)]));
+        assert_eq!([cache.next_fetch(a), cache.next_fetch(a)], [[tp(1), tp(2)], [tp(2), tp(1)]]);
+        assert_eq!(cache.counts(), (1, 2));
+        assert!(cache.has_group("jobs") && !cache.has_group("job"));
+        cache.close(a);
+        assert_eq!(cache.counts(), (0, 0));
+    }
+
+    #[test]
+    fn old_connection_does_not_close_the_session_that_replaced_its_own() {
+        let (mut cache, second) = (ShareSessionCache::new(1), ConnectionId(2));
+        cache.update(&key("a"), FIRST, adding(0, &[tp(0)])).unwrap();
+        cache.update(&key("a"), second, adding(0, &[tp(0)])).unwrap();
+        assert_eq!((cache.opened_by(FIRST), cache.opened_by(second)), (vec![], vec![key("a")]));
+        assert_eq!(cache.counts(), (1, 1));
+    }
+
+    #[test]
+    fn cache_limits_sessions_and_partitions() {
+        let (mut cache, full) = (ShareSessionCache::new(1), Err(ErrorCode::ShareSessionLimitReached));
+        let many: Vec<_> = (0..SESSION_PARTITIONS_MAX as i32).map(tp).collect();
+        cache.update(&key("a"), FIRST, adding(0, &many)).unwrap();
+        assert_eq!(cache.update(&key("b"), FIRST, adding(0, &[])), full);
+        assert_eq!(cache.update(&key("a"), FIRST, adding(1, &[tp(-1)])), full);
+        assert_eq!(cache.update(&key("a"), FIRST, adding(1, &[tp(0)])), Ok(vec![]));
+    }
+}
