@@ -60,6 +60,7 @@ fn java_batches_decode_with_every_codec() {
         let batch = written_by_java(codec);
         let limits = ProduceLimits {
             max_message_bytes: batch.len(),
+            max_record_bytes: usize::MAX,
             produce_version: 13,
             keys_required: false,
             timestamps: TimestampRule::LogAppendTime,

@@ -161,6 +161,7 @@ fn batch_parsing_has_bounded_allocation_when_batch_is_mutated() {
     const BUDGET: usize = 1 << 20;
     let limits = ProduceLimits {
         max_message_bytes: 10_000,
+        max_record_bytes: usize::MAX,
         produce_version: 9,
         keys_required: true,
         timestamps: TimestampRule::CreateTime { now: WallMillis(0), before_ms_max: i64::MAX, after_ms_max: 1_000 },

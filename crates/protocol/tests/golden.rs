@@ -231,6 +231,7 @@ fn captured_produce_batches_validate_and_decode() {
         let request: protocol::messages::ProduceRequest = frame::decode_body(&head).expect(&golden.path);
         let limits = ProduceLimits {
             max_message_bytes: 1 << 20,
+            max_record_bytes: usize::MAX,
             produce_version: golden.version,
             keys_required: false,
             timestamps: TimestampRule::LogAppendTime,

@@ -12,6 +12,7 @@ const BUDGET: usize = 1 << 20;
 fn read(bytes: &[u8]) {
     let limits = ProduceLimits {
         max_message_bytes: 1 << 20,
+        max_record_bytes: usize::MAX,
         produce_version: 9,
         keys_required: true,
         timestamps: TimestampRule::CreateTime { now: WallMillis(0), before_ms_max: i64::MAX, after_ms_max: i64::MAX },

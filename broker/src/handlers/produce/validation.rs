@@ -194,6 +194,7 @@ fn limits(config: &TopicConfig, version: i16) -> ProduceLimits {
     let bounded = |millis: u64| i64::try_from(millis).unwrap_or(i64::MAX);
     ProduceLimits {
         max_message_bytes: config.max_message_bytes as usize,
+        max_record_bytes: config.max_decompressed_message_bytes as usize,
         produce_version: version,
         keys_required: config.cleanup_policy.compact,
         timestamps: match config.message_timestamp_type {

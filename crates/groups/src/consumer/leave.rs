@@ -92,6 +92,10 @@ impl ConsumerGroup {
         instrumentation::sometimes!(draft.members().is_empty(), "last member leaves a consumer group");
         draft.remove_unused_regexes();
         draft.maybe_bump_epoch(true, topics);
+        // No heartbeat will compute the empty assignment.
+        if draft.members().is_empty() {
+            draft.add(Record::TargetEpoch { group: draft.id().clone(), value: Some(draft.group_epoch()) });
+        }
         draft.into_records()
     }
 

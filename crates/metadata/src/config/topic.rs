@@ -79,6 +79,8 @@ pub struct TopicConfig {
     pub leader_throttled_replicas: ThrottledReplicas,
     /// `max.compaction.lag.ms`: the longest time that a record stays ineligible for log compaction.
     pub max_compaction_lag_ms: u64,
+    /// `max.decompressed.message.bytes`: the size limit of a record in a compressed batch.
+    pub max_decompressed_message_bytes: u32,
     /// `max.message.bytes`: the size limit of a record batch.
     pub max_message_bytes: u32,
     /// `message.timestamp.after.max.ms`: how far a create time may be ahead of the broker's clock.
@@ -189,6 +191,7 @@ impl TopicConfig {
             index_interval_bytes: value.unsigned("index.interval.bytes"),
             leader_throttled_replicas: throttled_replicas(&value.text("leader.replication.throttled.replicas")),
             max_compaction_lag_ms: value.unsigned("max.compaction.lag.ms"),
+            max_decompressed_message_bytes: value.int("max.decompressed.message.bytes").unsigned_abs(),
             max_message_bytes: value.int("max.message.bytes").unsigned_abs(),
             message_timestamp_after_max_ms: value.unsigned("message.timestamp.after.max.ms"),
             message_timestamp_before_max_ms: value.unsigned("message.timestamp.before.max.ms"),

@@ -72,8 +72,13 @@ mod tests {
                 let same = BatchHeader { crc: 0, batch_length: 0, attributes: 0, ..header };
                 assert_eq!(same, BatchHeader { crc: 0, batch_length: 0, attributes: 0, ..before });
                 let timestamps = TimestampRule::LogAppendTime;
-                let limits =
-                    ProduceLimits { max_message_bytes: LARGE, produce_version: 9, keys_required: true, timestamps };
+                let limits = ProduceLimits {
+                    max_message_bytes: LARGE,
+                    max_record_bytes: usize::MAX,
+                    produce_version: 9,
+                    keys_required: true,
+                    timestamps,
+                };
                 assert_eq!(validate_produced(&recompressed, &limits), Ok(header));
             }
         }

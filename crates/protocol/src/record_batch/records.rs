@@ -63,6 +63,19 @@ impl<'a> RecordView<'a> {
     }
 }
 
+/// Returns the index of the first record in a decompressed payload whose body has more than `limit` bytes.
+pub(super) fn first_larger_than(mut payload: &[u8], limit: usize) -> Option<i32> {
+    let mut index = 0;
+    while payload.len() > limit {
+        let length = usize::try_from(take_i32(&mut payload)?).ok()?;
+        if length > limit {
+            return Some(index);
+        }
+        (payload, index) = (payload.get(length..)?, index + 1);
+    }
+    None
+}
+
 /// An iterator over the records of a batch. It ends after the first error.
 #[derive(Clone, Debug)]
 pub struct RecordViews<'a> {

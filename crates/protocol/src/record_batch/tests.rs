@@ -5,6 +5,7 @@ use proptest::prelude::*;
 fn limits() -> ProduceLimits {
     ProduceLimits {
         max_message_bytes: 1 << 20,
+        max_record_bytes: usize::MAX,
         produce_version: 9,
         keys_required: false,
         timestamps: TimestampRule::LogAppendTime,
@@ -81,6 +82,20 @@ fn validation_returns_kafka_error_code_for_each_defect() {
     let mut flipped = valid();
     *flipped.last_mut().unwrap() ^= 1;
     case(flipped, ErrorCode::CorruptMessage);
+}
+
+#[test]
+fn validation_limits_record_size_only_in_compressed_batch() {
+    let (gzip, none) = (Compression::Gzip, Compression::None);
+    for (codec, max_record_bytes, is_valid) in [(gzip, 16, true), (gzip, 15, false), (none, 15, true)] {
+        let mut builder = BatchBuilder::new(codec);
+        // The other fields of a record take six bytes.
+        for value in ["a", "ten bytes."] {
+            builder.push(WallMillis(1_000), None, Some(value.as_bytes()), &[]);
+        }
+        let batch = builder.finish(ProducerId(7), ProducerEpoch(1), Sequence(10));
+        assert_eq!(validate_produced(&batch, &ProduceLimits { max_record_bytes, ..limits() }).is_ok(), is_valid);
+    }
 }
 
 #[test]

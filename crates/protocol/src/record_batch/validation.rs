@@ -35,6 +35,8 @@ pub enum TimestampRule {
 pub struct ProduceLimits {
     /// `max.message.bytes`: the maximum size of a batch, including its header.
     pub max_message_bytes: usize,
+    /// `max.decompressed.message.bytes`: the maximum size of a record in a compressed batch.
+    pub max_record_bytes: usize,
     /// The version of the Produce request. Zstd requires version 7 or later (KIP-110).
     pub produce_version: i16,
     /// Whether every record must have a key, as in a compacted topic.
@@ -96,6 +98,10 @@ pub fn validate_produced_within(
     let (earliest, latest) = match header.compression().unwrap_or_default() {
         Compression::None => check(stored)?,
         codec => {
+            let check = |payload: &[u8]| match super::records::first_larger_than(payload, limits.max_record_bytes) {
+                Some(index) => Err(BatchError::BadRecord { index, what: "it exceeds max.decompressed.message.bytes" }),
+                None => check(payload),
+            };
             let checked = with_decompressed(codec, stored, limit, |payload| (payload.len(), check(payload)));
             *budget -= checked.as_ref().map_or(limit, |(size, _)| *size);
             checked.map_err(|error| batch_error(error, limit))?.1?

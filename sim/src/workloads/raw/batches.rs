@@ -92,7 +92,13 @@ mod tests {
     #[test]
     fn validation_rejects_every_invalid_batch() {
         let timestamps = TimestampRule::CreateTime { now: NOW, before_ms_max: 1_000, after_ms_max: 1_000 };
-        let limits = ProduceLimits { max_message_bytes: 1 << 20, produce_version: 9, keys_required: false, timestamps };
+        let limits = ProduceLimits {
+            max_message_bytes: 1 << 20,
+            max_record_bytes: usize::MAX,
+            produce_version: 9,
+            keys_required: false,
+            timestamps,
+        };
         for defect in BadBatch::HEADER_DEFECTS.into_iter().chain(BadBatch::RECORD_DEFECTS) {
             assert!(validate_produced(&invalid_batch(defect, NOW, &[7; 40]), &limits).is_err(), "{defect:?}");
         }

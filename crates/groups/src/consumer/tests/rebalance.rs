@@ -163,7 +163,7 @@ fn group_becomes_empty_when_last_member_leaves() {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&join("a", &["t"]));
     fixture.send_ok(&request("a", -1));
-    fixture.check("Empty 1/2");
+    fixture.check("Empty 2/2");
     assert_eq!(fixture.state().metadata_hash(), 0);
     assert!(fixture.state().subscribed_topics().next().is_none());
     assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @3 [t-0 t-1]");

@@ -185,7 +185,7 @@ fn heartbeat_restarts_session_timeout() {
         fixture.send_ok(&request("a", 1));
     }
     assert_eq!(fixture.advance(45_000), [("a".into(), MemberTimeout::Session)]);
-    fixture.check("Empty 1/2");
+    fixture.check("Empty 2/2");
     assert_eq!(fixture.group.next_deadline(), None);
 }
 

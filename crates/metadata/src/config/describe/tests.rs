@@ -13,7 +13,7 @@ fn topic_description_lists_every_public_key_with_source() {
     let image = Fixture::default().record(set(ConfigResource::Topic("orders".into()), "retention.ms", "1000")).0;
     let configs =
         topic(&image, &Properties::new().with("log.segment.bytes", "65536").expect("a valid value"), "orders");
-    assert_eq!(configs.len(), 35, "all keys except internal.segment.bytes, which is not set");
+    assert_eq!(configs.len(), 38, "all keys except internal.segment.bytes, which is not set");
     let lines = configs
         .iter()
         .filter(|config| config.source != ConfigSource::Default)

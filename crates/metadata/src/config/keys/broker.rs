@@ -193,6 +193,8 @@ keys! { KEYS
         "The maximum number of open client connections to the broker.";
     public honoured "max.connections.per.ip", Int, Some("2147483647"), AtLeast(0),
         "The maximum number of open connections from one IP address.";
+    public honoured "max.decompressed.message.bytes", Int, Some("2147483639"), Between(1, 2147483639),
+        "The maximum size of one record in a compressed batch that is produced.";
     public honoured "max.incremental.fetch.session.cache.slots", Int, Some("1000"), AtLeast(0),
         "The maximum number of cached incremental fetch sessions.";
     public honoured "max.request.partition.size.limit", Int, Some("2000"), AtLeast(1),

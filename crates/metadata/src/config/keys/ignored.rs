@@ -79,6 +79,8 @@ keys! { KEYS
     internal ignored "log.initial.task.delay.ms", Long, Some("30000"), Any, "";
     public ignored "log.local.retention.bytes", Long, Some("-2"), Any, "";
     public ignored "log.local.retention.ms", Long, Some("-2"), Any, "";
+    public ignored "log.remote.copy.lag.bytes", Long, Some("-1"), Any, "";
+    public ignored "log.remote.copy.lag.ms", Long, Some("0"), Any, "";
     public ignored "metadata.log.max.snapshot.interval.ms", Long, Some("3600000"), Any, "";
     public ignored "metadata.log.segment.bytes", Int, Some("1073741824"), Any, "";
     public ignored "metadata.log.segment.ms", Long, Some("604800000"), Any, "";

@@ -42,6 +42,8 @@ keys! { KEYS
         "The time for which records are retained locally with tiered storage; -2 means retention.ms.";
     public honoured "max.compaction.lag.ms", Long, Some("9223372036854775807"), AtLeast(1),
         "The maximum time before a record becomes eligible for compaction, regardless of the dirty ratio.";
+    public honoured "max.decompressed.message.bytes", Int, Some("2147483639"), Between(1, 2147483639),
+        "The maximum size of one record in a compressed batch that is produced.";
     public honoured "max.message.bytes", Int, Some("1048588"), AtLeast(0), "The maximum size of a record batch that the broker accepts.";
     public honoured "message.timestamp.after.max.ms", Long, Some("3600000"), AtLeast(0),
         "The maximum time by which a record's timestamp may be ahead of the broker's clock.";
@@ -57,6 +59,8 @@ keys! { KEYS
         "The minimum number of in-sync replicas required to accept a write with acks=all.";
     public mapped "preallocate", Boolean, Some("false"), Any,
         "Has no effect: segment files are not preallocated.";
+    public mapped "remote.copy.lag.bytes", Long, Some("-1"), AtLeast(-1), "Has no effect: tiered storage is not supported.";
+    public mapped "remote.copy.lag.ms", Long, Some("0"), AtLeast(-1), "Has no effect: tiered storage is not supported.";
     public mapped "remote.log.copy.disable", Boolean, Some("false"), Any,
         "Whether uploads of segments to tiered storage are disabled.";
     public mapped "remote.log.delete.on.disable", Boolean, Some("false"), Any,
@@ -128,6 +132,7 @@ const SYNONYMS: &[(&str, &[ConfigSynonym])] = &[
     ("local.retention.bytes", &[same("log.local.retention.bytes")]),
     ("local.retention.ms", &[same("log.local.retention.ms")]),
     ("max.compaction.lag.ms", &[same("log.cleaner.max.compaction.lag.ms")]),
+    ("max.decompressed.message.bytes", &[same("max.decompressed.message.bytes")]),
     ("max.message.bytes", &[same("message.max.bytes")]),
     ("message.timestamp.after.max.ms", &[same("log.message.timestamp.after.max.ms")]),
     ("message.timestamp.before.max.ms", &[same("log.message.timestamp.before.max.ms")]),
@@ -136,6 +141,8 @@ const SYNONYMS: &[(&str, &[ConfigSynonym])] = &[
     ("min.compaction.lag.ms", &[same("log.cleaner.min.compaction.lag.ms")]),
     ("min.insync.replicas", &[same("min.insync.replicas")]),
     ("preallocate", &[same("log.preallocate")]),
+    ("remote.copy.lag.bytes", &[same("log.remote.copy.lag.bytes")]),
+    ("remote.copy.lag.ms", &[same("log.remote.copy.lag.ms")]),
     ("retention.bytes", &[same("log.retention.bytes")]),
     ("retention.ms", &[same("log.retention.ms"), minutes("log.retention.minutes"), hours("log.retention.hours")]),
     ("segment.bytes", &[same("log.segment.bytes")]),

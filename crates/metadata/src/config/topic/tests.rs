@@ -31,6 +31,7 @@ fn topic_has_kafka_defaults_without_overrides() {
             {},
         ),
         max_compaction_lag_ms: 9223372036854775807,
+        max_decompressed_message_bytes: 2147483639,
         max_message_bytes: 1048588,
         message_timestamp_after_max_ms: 3600000,
         message_timestamp_before_max_ms: 9223372036854775807,

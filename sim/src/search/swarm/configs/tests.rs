@@ -80,6 +80,7 @@ const BROKER_KEYS: Reasons = &[
             "log.message.timestamp.before.max.ms",
             "max.connections",
             "max.connections.",
+            "max.decompressed.message.bytes",
             "message.max.bytes",
             "offset.metadata.max.bytes",
             "sasl.server.max.receive.size",
@@ -94,7 +95,15 @@ const TOPIC_KEYS: Reasons = &[
     ("it is another name for segment.bytes", &["internal.segment.bytes"]),
     ("the search sets its broker key", &["unclean.recovery.strategy"]),
     (THROTTLE, &["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"]),
-    (REJECTS, &["max.message.bytes", "message.timestamp.after.max.ms", "message.timestamp.before.max.ms"]),
+    (
+        REJECTS,
+        &[
+            "max.decompressed.message.bytes",
+            "max.message.bytes",
+            "message.timestamp.after.max.ms",
+            "message.timestamp.before.max.ms",
+        ],
+    ),
 ];
 
 /// The keys of clients that no generated scenario has.
