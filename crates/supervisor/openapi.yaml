@@ -245,9 +245,9 @@ components:
       description: |
         A selector of scenarios, percent-encoded: `2`, `1,2`, `all`, `all brokers`, `all controllers`, `rack a`,
         `active controller`, `majority of controllers`, `leader of orders-0`, `follower of orders-0`,
-        `replica 2 of orders-0`, `group coordinator` or `transaction coordinator`.
+        `replica 2 of orders-0`, `share coordinator of orders-0`, `group coordinator` or `transaction coordinator`.
     Group:
-      { name: group, in: query, schema: { type: string }, description: "The group of `group coordinator`, unless there is only one." }
+      { name: group, in: query, schema: { type: string }, description: "The group of `group coordinator` or `share coordinator`, unless there is only one." }
     TransactionalId:
       { name: transactional_id, in: query, schema: { type: string }, description: "The id of `transaction coordinator`, unless there is only one." }
   responses:

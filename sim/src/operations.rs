@@ -1,22 +1,26 @@
 //! Executes the admin operations of a scenario. Each is one call of gregor's admin client.
 
-use crate::event::ClientEvent;
+use crate::event::{ClientEvent, ShareAction};
 use client::{
     ClientError, PartitionName,
     admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigResource, ElectionType},
     cluster::Cluster,
+    consumer::{Consumer, ConsumerOptions},
 };
 use collections::SortedMap;
+use history::clients::emit_share;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, Offset},
 };
-use runtime::observe;
+use runtime::{observe, time};
 use scenario::AdminOperation;
 use std::time::Duration;
 
 /// How long an operation waits for its response.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an operator waits for the members of a group to leave.
+const EMPTY_GROUP_WAIT: Duration = Duration::from_secs(5);
 
 /// Executes an operation once.
 ///
@@ -39,6 +43,12 @@ pub async fn execute(operation: &AdminOperation, cluster: &Cluster) -> Result<()
         AdminOperation::Set(topic, configs) => set(admin, ConfigResource::Topic(topic.clone()), configs).await,
         AdminOperation::SetBroker(id, configs) => set(admin, ConfigResource::Broker(*id), configs).await,
         AdminOperation::SetGroup(name, configs) => set(admin, ConfigResource::Group(name.clone()), configs).await,
+        AdminOperation::ResetShareGroup(group, name, offset) => {
+            when_empty(|| reset_share_group(admin, cluster, group, (name, *offset))).await
+        }
+        AdminOperation::DeleteShareGroup(group, topic) => {
+            when_empty(|| delete_share_group(admin, group, topic.as_ref())).await
+        }
         AdminOperation::Throttle(topic, bytes_per_s) => throttle(admin, topic, *bytes_per_s).await,
         AdminOperation::Delete(name, before) => delete(admin, name, *before).await,
         AdminOperation::Finalize(feature, level) => admin.upgrade_features(&[(feature, *level)], false).await,
@@ -50,7 +60,7 @@ pub async fn execute(operation: &AdminOperation, cluster: &Cluster) -> Result<()
 /// The result of a request that has a result for each of its items.
 type ItemResults<K, V> = Result<SortedMap<K, Result<V, ClientError>>, ClientError>;
 
-fn first_error<K, V>(results: ItemResults<K, V>) -> Result<(), ClientError> {
+pub(crate) fn first_error<K, V>(results: ItemResults<K, V>) -> Result<(), ClientError> {
     results?.into_values().try_for_each(|result| result.map(drop))
 }
 
@@ -64,7 +74,11 @@ async fn elect(admin: &Admin, election: ElectionType, name: &PartitionName) -> R
     }
 }
 
-async fn set(admin: &Admin, resource: ConfigResource, configs: &[(String, String)]) -> Result<(), ClientError> {
+pub(crate) async fn set(
+    admin: &Admin,
+    resource: ConfigResource,
+    configs: &[(String, String)],
+) -> Result<(), ClientError> {
     let configs = configs.iter().map(|(key, value)| (key.clone(), AlterConfigOp::Set(value.clone())));
     alter(admin, [(resource, configs.collect())]).await
 }
@@ -107,4 +121,38 @@ async fn delete(admin: &Admin, name: &PartitionName, before: Option<Offset>) -> 
         observe::emit(|| ClientEvent::DeletionAcknowledged { tp, low_watermark });
     }
     Ok(())
+}
+
+/// Repeats a request for a while if its group still has members.
+async fn when_empty<F: Future<Output = Result<(), ClientError>>>(request: impl Fn() -> F) -> Result<(), ClientError> {
+    let deadline = time::now() + EMPTY_GROUP_WAIT;
+    loop {
+        match request().await {
+            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) && time::now() < deadline => {}
+            result => return result,
+        }
+        time::sleep(Duration::from_millis(300)).await;
+    }
+}
+
+/// Sets a start offset, but as Kafka's tool does, not beyond the end of the log.
+async fn reset_share_group(
+    admin: &Admin,
+    cluster: &Cluster,
+    group: &str,
+    (name, offset): (&PartitionName, Offset),
+) -> Result<(), ClientError> {
+    let consumer = Consumer::new(cluster.clone(), ConsumerOptions::default());
+    let ends = consumer.end_offsets(std::slice::from_ref(name), ADMIN_TIMEOUT).await?;
+    let offset = ends.into_values().fold(offset, Ord::min);
+    emit_share(group, "", ShareAction::ResetInvoked(name.clone(), offset));
+    first_error(admin.alter_share_group_offsets(group, &[(name.clone(), offset)].into()).await)
+}
+
+async fn delete_share_group(admin: &Admin, group: &str, topic: Option<&String>) -> Result<(), ClientError> {
+    emit_share(group, "", ShareAction::DeleteInvoked(topic.cloned()));
+    first_error(match topic {
+        Some(topic) => admin.delete_share_group_offsets(group, &[topic.clone()].into()).await,
+        None => Ok(admin.delete_groups(&[group.to_owned()].into()).await),
+    })
 }

@@ -9,6 +9,7 @@ pub mod event_text;
 pub mod liveness;
 pub mod logs;
 pub mod messages;
+pub mod shares;
 pub mod states;
 pub mod timeline;
 pub mod traffic;
@@ -298,6 +299,7 @@ impl Recording {
                         Some(format!("{topic}-{partition}"))
                     }
                     (None, AnyEvent::Member(event)) => event.action.partitions().first().map(ToString::to_string),
+                    (None, AnyEvent::ShareClient(event)) => event.action.partition().map(|tp| tp.to_string()),
                     (None, _) => None,
                 };
                 let (event, description, notable) = (text.event.to_owned(), text.what, text.notable);

@@ -35,6 +35,7 @@ mod lasting_faults;
 #[cfg(test)]
 mod recount;
 mod result;
+mod share_ending;
 mod timeline;
 mod verdict;
 

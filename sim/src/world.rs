@@ -89,6 +89,8 @@ pub struct SimCluster {
     has_operator: bool,
     /// The group of the selector `group coordinator`.
     first_group: Option<String>,
+    /// The group of the selector `share coordinator`, by topic.
+    share_groups: SortedMap<String, String>,
     hosts: SortedMap<i32, Host>,
     clients: SortedMap<i32, NodeId>,
     /// The clients whose processes may be killed and restarted.
@@ -129,6 +131,7 @@ impl SimCluster {
     pub fn new(scenario: &Scenario, recorder: Option<Recorder>) -> Self {
         let (cluster, first_group) = (scenario.cluster.clone(), scenario.first_group());
         let mut world = Self { cluster, has_operator: scenario.stress, first_group, ..Self::default() };
+        world.share_groups = scenario.share_groups_by_topic();
         world.link_key = simulation::draw("link-delays", 0, 0);
         world.shared.borrow_mut().recorder = recorder;
         world.shared.borrow_mut().states = scenario.generated.as_ref().map(|_| StateRecorder::new(scenario));

@@ -8,6 +8,7 @@ mod tenant;
 
 pub use disk::DiskChange;
 pub use exchange::{Entry, Exchange};
+pub use history::event::{AcknowledgeReply, ShareAction, ShareClientEvent, ShareDelivery};
 pub use history::event::{
     BadBatch, ClientEvent, CommitValue, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName,
     RawReply, RawRequest, RecordKey, RecordTag, TransactionAction, TransactionEvent, TransactionName,

@@ -293,7 +293,7 @@ impl Ledger {
             }
             AnyEvent::Member(event) => self.reads.member_event(event),
             AnyEvent::Exchange(exchange) => self.observe_exchange(observed.broker, exchange),
-            AnyEvent::Transaction(_) | AnyEvent::Tenant(_) => {}
+            AnyEvent::Transaction(_) | AnyEvent::Tenant(_) | AnyEvent::ShareClient(_) => {}
         }
         self.transactions.date_transitions(observed.at);
         self.observe_health(observed);

@@ -12,8 +12,8 @@ pub use pending::PendingOperations;
 pub use transactional_producer::{TransactionOptions, TransactionalProducer};
 
 use crate::event::{
-    Application, ClientEvent, NamedPartition, ReaderAction, ReaderEvent, RecordKey, RecordTag, TransactionAction,
-    TransactionEvent,
+    Application, ClientEvent, NamedPartition, ReaderAction, ReaderEvent, RecordKey, RecordTag, ShareAction,
+    ShareClientEvent, TransactionAction, TransactionEvent,
 };
 use client::{
     ConsumerRecord, PartitionName,
@@ -108,11 +108,43 @@ pub async fn on_poll_error(cluster: &Cluster, consumer: &Consumer, error: &Consu
 /// The record header that carries the tag of a tombstone, which has no value.
 const TAG_HEADER: &str = "tag";
 
+fn header<'a>(record: &'a ConsumerRecord, key: &str) -> Option<&'a [u8]> {
+    record.headers.iter().find(|header| header.key == key)?.value.as_deref()
+}
+
+/// Returns the group, the partition and the offset that a dead letter names (`ShareGroupDLQStateManager`).
+fn dead_letter_origin(record: &ConsumerRecord) -> Option<(&str, PartitionName, Offset)> {
+    let text = |key| str::from_utf8(header(record, key)?).ok();
+    let tp =
+        PartitionName::new(text("__dlq.errors.topic")?, PartitionIndex(text("__dlq.errors.partition")?.parse().ok()?));
+    Some((text("__dlq.errors.group")?, tp, Offset(text("__dlq.errors.offset")?.parse().ok()?)))
+}
+
+fn stored_tag(record: &ConsumerRecord) -> Option<RecordTag> {
+    record.value.as_deref().or_else(|| header(record, TAG_HEADER)).and_then(RecordTag::from_value)
+}
+
+/// Returns the tag of a record that a workload has produced. A dead letter has none, even if it is a copy of one.
+pub fn tag_of(record: &ConsumerRecord) -> Option<RecordTag> {
+    stored_tag(record).filter(|_| dead_letter_origin(record).is_none())
+}
+
+/// Returns the partition from which a record was read.
+pub fn source_of(record: &ConsumerRecord) -> NamedPartition {
+    NamedPartition { topic: record.topic.clone(), topic_id: record.topic_id, partition: record.partition }
+}
+
+/// Records an action of a share group's member, or with an empty `member_id` that of another client.
+pub fn emit_share(group: &str, member_id: &str, action: ShareAction) {
+    observe::emit(|| ShareClientEvent { group: group.into(), member_id: member_id.into(), action });
+}
+
 /// Records that a consumer received a record.
 pub fn emit_polled(record: &ConsumerRecord, reader: u32) {
-    let in_header = || record.headers.iter().find(|header| header.key == TAG_HEADER)?.value.as_deref();
-    let (offset, tag) = (record.offset, record.value.as_deref().or_else(in_header).and_then(RecordTag::from_value));
-    let from = NamedPartition { topic: record.topic.clone(), topic_id: record.topic_id, partition: record.partition };
+    if let Some((group, tp, offset)) = dead_letter_origin(record).filter(|_| reader == ClientEvent::DRAIN) {
+        emit_share(group, "", ShareAction::DeadLetterRead(tp, offset, stored_tag(record)));
+    }
+    let (from, offset, tag) = (source_of(record), record.offset, tag_of(record));
     observe::emit(|| match tag {
         Some(tag) => ClientEvent::Polled { from, offset, tag, reader },
         None => ClientEvent::PolledForeign { from, offset, reader },

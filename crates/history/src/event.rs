@@ -3,12 +3,14 @@
 mod member;
 mod raw;
 mod reader;
+mod share;
 mod transaction;
 
 pub use client::PartitionName;
 pub use member::{CommitValue, GroupMember, MemberAction, MemberEvent};
 pub use raw::{BadBatch, RawReply, RawRequest};
 pub use reader::{Application, ReaderAction, ReaderEvent};
+pub use share::{AcknowledgeReply, ShareAction, ShareClientEvent, ShareDelivery};
 pub use transaction::{TransactionAction, TransactionEvent, TransactionName};
 
 use protocol::{

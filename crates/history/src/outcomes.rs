@@ -11,6 +11,7 @@ mod meter;
 mod outages;
 mod reads;
 mod rebalances;
+mod shares;
 mod transactions;
 
 pub use delays::DelaySeries;
@@ -98,6 +99,11 @@ macro_rules! with_outcomes {
             /// Records that a group or a consumer never reached, though it had time to catch up, or that are behind a
             /// transaction that never ends. The default is 0.
             unread: Unread unread false,
+            /// Records that a share group received but never processed, and finished without a dead letter: a member
+            /// rejected them, or they reached the delivery limit. The default is 0.
+            given_up: GivenUp given_up false,
+            /// Records that a share group gave up, and that are in its dead-letter topic. The default is 0.
+            dead_lettered: DeadLettered dead_lettered false,
             /// Transactions of which only a part is visible. The default is 0.
             torn: Torn torn false,
             /// Records and offsets that a `read_committed` consumer received although their producer had not committed
@@ -105,6 +111,8 @@ macro_rules! with_outcomes {
             aborted_reads: AbortedReads aborted_reads false,
             /// Records that a group processed again. The default is any.
             reprocessed: Reprocessed reprocessed false,
+            /// Deliveries to the members of a share group that were not the first of their record. The default is any.
+            redelivered: Redelivered redelivered false,
             /// Sends that ended in an error. The default is any.
             failed: Failed failed false,
             /// The longest time in which a producer had a record for a partition and got no acknowledgement from it. A
@@ -144,8 +152,9 @@ impl OutcomeName {
     /// Returns whether any value above 0 is a harm that an application cannot be expected to tolerate. A new outcome
     /// is one, unless it is listed here.
     pub fn is_harm(self) -> bool {
-        use OutcomeName::{Acknowledged, Failed, Lag, LeaderChanges, Rebalances, Reprocessed};
-        !self.is_time() && !matches!(self, Acknowledged | Reprocessed | Failed | Lag | Rebalances | LeaderChanges)
+        use OutcomeName::{Acknowledged, Failed, Lag, LeaderChanges, Rebalances, Redelivered, Reprocessed};
+        !self.is_time()
+            && !matches!(self, Acknowledged | Reprocessed | Redelivered | Failed | Lag | Rebalances | LeaderChanges)
     }
 
     /// Formats a value for people: `271`, `20.3 s`, or `164 ms` for a latency below a second.

@@ -17,8 +17,9 @@ use serde::Serialize;
 use std::{cmp::Reverse, fmt};
 
 use OutcomeName::{
-    AbortedReads, Acknowledged, Duplicated, EndToEndLatency, Expired, Failed, Lag, Lost, Offline, ReadOutage,
-    Rebalances, Reordered, Reprocessed, Skipped, Torn, Unread, WriteLatency, WriteOutage,
+    AbortedReads, Acknowledged, DeadLettered, Duplicated, EndToEndLatency, Expired, Failed, GivenUp, Lag, Lost,
+    Offline, ReadOutage, Rebalances, Redelivered, Reordered, Reprocessed, Skipped, Torn, Unread, WriteLatency,
+    WriteOutage,
 };
 
 const ACKS: &str = "producer.acks=all";
@@ -28,6 +29,7 @@ const CLEAN: &str = "server.unclean.leader.election.enable=false";
 const LOSS: &[OutcomeName] = &[Lost, Torn, Offline];
 const OUTAGES: &[OutcomeName] = &[WriteOutage, ReadOutage];
 const SLOW_GROUP: &[OutcomeName] = &[Unread, Reprocessed, Rebalances, Lag, EndToEndLatency];
+const REDELIVERY: &[OutcomeName] = &[GivenUp, DeadLettered, Redelivered, Reprocessed, Unread];
 
 /// The outcomes that a change may improve, and its settings in the form of [`ConfigChange::meeting`].
 type Candidate = (&'static [OutcomeName], &'static [&'static str]);
@@ -61,6 +63,13 @@ const CANDIDATES: &[Candidate] = &[
     (&[Failed, Acknowledged], &["producer.max.request.size>=10485760", "server.message.max.bytes>=10485760"]),
     (SLOW_GROUP, &["consumer.max.poll.records<=10"]),
     (SLOW_GROUP, &["consumer.max.poll.interval.ms>=300000"]),
+    (REDELIVERY, &["group.share.record.lock.duration.ms>=60000"]),
+    (REDELIVERY, &["consumer.renews=true"]),
+    (REDELIVERY, &["consumer.share.acquire.mode=record_limit", "consumer.max.poll.records<=10"]),
+    (&[Redelivered, Reprocessed, ReadOutage, GivenUp, DeadLettered], &["consumer.on_poison=reject"]),
+    (&[GivenUp, DeadLettered, Skipped], &["group.share.delivery.count.limit>=10"]),
+    (&[Skipped], &["group.share.auto.offset.reset=earliest"]),
+    (&[Skipped, Unread, Offline, ReadOutage], &["server.share.coordinator.state.topic.replication.factor>=3"]),
     (&[Reprocessed], &["consumer.auto.commit.interval.ms<=1000"]),
     (&[WriteLatency, EndToEndLatency], &["producer.linger.ms<=5"]),
     (&[EndToEndLatency], &["consumer.fetch.min.bytes<=1"]),
@@ -73,6 +82,7 @@ const TIMEOUTS: &[Candidate] = &[
     (OUTAGES, &["server.broker.session.timeout.ms<=6000"]),
     (&[WriteOutage], &["server.replica.lag.time.max.ms<=10000"]),
     (&[ReadOutage], &["consumer.session.timeout.ms<=10000"]),
+    (&[ReadOutage], &["group.share.record.lock.duration.ms<=15000"]),
     (&[ReadOutage], &["producer.transaction.timeout.ms<=10000"]),
     (&[ReadOutage], &["consumer.metadata.max.age.ms<=10000"]),
 ];

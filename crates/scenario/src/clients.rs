@@ -5,6 +5,7 @@
 
 use crate::{Defaults, InvalidValue, PropertyMap, error::unknown, properties::KeyUse};
 use client::{
+    AcknowledgementMode, AcquireMode, ShareConsumerOptions,
     cluster::ClusterOptions,
     consumer::{
         Assignor, ClassicProtocol, ConsumerOptions, ConsumerProtocol, GroupOptions, GroupProtocol, InstanceId,
@@ -74,6 +75,8 @@ const CONSUMER: &[(&str, Values, &str)] = &[
     ("max.poll.records", AtLeast(1), "500"),
     ("partition.assignment.strategy", Assignors, "range,cooperative-sticky"),
     ("session.timeout.ms", AtLeast(1), "45000"),
+    ("share.acknowledgement.mode", OneOf(&["implicit", "explicit"]), "implicit"),
+    ("share.acquire.mode", OneOf(&["batch_optimized", "record_limit"]), "batch_optimized"),
 ];
 
 /// The defaults that [`Defaults::Short`] changes.
@@ -315,6 +318,22 @@ impl ClientOptions {
             retry_backoff: self.backoff("retry"),
             check_crc: self.is("check.crcs", "true"),
             ..ConsumerOptions::default()
+        }
+    }
+
+    /// Returns the options of a member of this share group.
+    pub fn share_consumer(&self, group_id: &str) -> ShareConsumerOptions {
+        let mut options = ShareConsumerOptions::new(group_id);
+        if self.is("share.acknowledgement.mode", "explicit") {
+            options.acknowledgement_mode = AcknowledgementMode::Explicit;
+        }
+        if self.is("share.acquire.mode", "record_limit") {
+            options.acquire_mode = AcquireMode::RecordLimit;
+        }
+        ShareConsumerOptions {
+            max_poll_interval: self.time("max.poll.interval.ms"),
+            consumer: self.consumer(),
+            ..options
         }
     }
 

@@ -28,7 +28,7 @@ const ELECTION_TIMEOUT: &str = "controller.quorum.election.timeout.ms";
 const ELECTION_DELAYS: u64 = 5;
 
 /// The server properties of [`Defaults::Short`], some of which are below Kafka's limits.
-const SHORT: [(&str, &str); 20] = [
+const SHORT: [(&str, &str); 25] = [
     ("gregor.config.limits", "relaxed"),
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),
@@ -37,6 +37,11 @@ const SHORT: [(&str, &str); 20] = [
     ("group.min.session.timeout.ms", "1000"),
     ("group.consumer.session.timeout.ms", "4000"),
     ("group.consumer.heartbeat.interval.ms", "700"),
+    ("group.share.min.session.timeout.ms", "2000"),
+    ("group.share.session.timeout.ms", "4000"),
+    ("group.share.min.heartbeat.interval.ms", "200"),
+    ("group.share.heartbeat.interval.ms", "700"),
+    ("group.share.record.lock.duration.ms", "3000"),
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
     ("share.coordinator.state.topic.num.partitions", "2"),

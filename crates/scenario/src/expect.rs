@@ -180,7 +180,7 @@ impl fmt::Display for MissedExpectation {
 impl Scenario {
     /// Returns whether the scenario has the clients that an outcome depends on.
     pub fn measures(&self, name: OutcomeName) -> bool {
-        use WorkloadKind::{Consume, Group, Pipeline, Produce, Transact};
+        use WorkloadKind::{Consume, Group, Pipeline, Produce, Share, Transact};
         if let Some(service) = self.service() {
             let has_outputs = !service.output.is_empty() || !service.effects.is_empty();
             return match name {
@@ -199,11 +199,14 @@ impl Scenario {
         let reads = |kinds: &[_]| self.workloads.iter().any(|load| kinds.contains(&load.kind) && has_input(load));
         match name {
             OutcomeName::Offline | OutcomeName::LeaderChanges => true,
-            OutcomeName::Reprocessed => reads(&[Group, Pipeline]),
-            OutcomeName::Skipped | OutcomeName::Expired | OutcomeName::ReadOutage => reads(&[Group, Consume, Pipeline]),
-            OutcomeName::EndToEndLatency | OutcomeName::Lag => reads(&[Group, Consume, Pipeline]),
+            OutcomeName::Reprocessed => reads(&[Group, Share, Pipeline]),
+            OutcomeName::GivenUp | OutcomeName::DeadLettered | OutcomeName::Redelivered => reads(&[Share]),
+            OutcomeName::Skipped | OutcomeName::Expired | OutcomeName::ReadOutage => {
+                reads(&[Group, Share, Consume, Pipeline])
+            }
+            OutcomeName::EndToEndLatency | OutcomeName::Lag => reads(&[Group, Share, Consume, Pipeline]),
             OutcomeName::Rebalances => reads(&[Group]),
-            OutcomeName::Unread => reads(&[Group, Consume]) || self.has_transactions(),
+            OutcomeName::Unread => reads(&[Group, Share, Consume]) || self.has_transactions(),
             OutcomeName::Torn | OutcomeName::AbortedReads => self.has_transactions(),
             _ => self.has_workload(&[Produce, Transact]),
         }
@@ -250,6 +253,7 @@ impl Scenario {
         let needs = match name {
             OutcomeName::Torn | OutcomeName::AbortedReads => "a \"transact\" workload",
             _ if !self.has_workload(&[WorkloadKind::Produce, WorkloadKind::Transact]) => "a \"produce\" workload",
+            OutcomeName::GivenUp | OutcomeName::DeadLettered | OutcomeName::Redelivered => "a \"share\" workload",
             _ => "a \"group\" workload and a \"produce\" workload on one topic",
         };
         Err(InvalidValue::at(&[name.key()], format!("'{}' cannot be measured: add {needs}", name.key())))

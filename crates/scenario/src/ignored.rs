@@ -16,8 +16,8 @@ use protocol::wording::counted_as;
 pub(crate) type SettingPath = Vec<String>;
 
 /// The starts of the server properties that only brokers read, and of those that only controllers read.
-const BROKER_PREFIXES: [&str; 6] =
-    ["broker.heartbeat.", "controlled.", "group.", "offsets.", "replica.", "transaction"];
+const BROKER_PREFIXES: [&str; 7] =
+    ["broker.heartbeat.", "controlled.", "group.", "offsets.", "replica.", "share.", "transaction"];
 const CONTROLLER_PREFIXES: [&str; 5] =
     ["auto.leader.", "controller.quorum.", "delete.topic.", "leader.imbalance.", "metadata.log."];
 /// The topic configs that only the log cleaner reads.
@@ -98,7 +98,8 @@ pub(crate) fn settings_in(mut scenario: toml::Table) -> SortedMap<SettingPath, t
     let roots = ["cluster", "topic", "workload"].map(|key| Some((vec![key.to_owned()], scenario.remove(key)?)));
     let (mut pending, mut settings) = (Vec::from_iter(roots.into_iter().flatten()), SortedMap::new());
     while let Some((path, value)) = pending.pop() {
-        let has_properties = path[path.len() - 1] == "properties" || (path.len() == 3 && path[1] == "node_properties");
+        let has_properties = matches!(path[path.len() - 1].as_str(), "properties" | "group_properties")
+            || (path.len() == 3 && path[1] == "node_properties");
         let children: Vec<(String, toml::Value)> = match value {
             toml::Value::Table(table) if has_properties => flatten(table).into_iter().flatten().collect(),
             toml::Value::Table(table) => table.into_iter().collect(),
@@ -122,6 +123,11 @@ pub(crate) fn never_used(owner: PropertyOwner, name: &str) -> Option<NoEffect> {
         "process.roles" | "controller.quorum.voters" => "write 'controllers' and 'combined' in [cluster]",
         "controller.quorum.bootstrap.servers" => "write dynamic_quorum = true in [cluster]",
         "transactional.id" => "remove it; each client of kind \"transact\" or \"pipeline\" gets one",
+        "auto.offset.reset" | "isolation.level" | "session.timeout.ms" | "heartbeat.interval.ms"
+            if owner == WorkloadKind::Share.property_owner() =>
+        {
+            "write it in 'group_properties', with the prefix 'share.'"
+        }
         _ if is_security_key(name) => "write secured = true in [cluster], or remove it",
         _ => REMOVE,
     };
@@ -154,6 +160,9 @@ impl Scenario {
             ["workload", at, "properties", _] => {
                 let workload = &mut self.workloads[at.parse::<usize>().ok()?];
                 Some((workload.kind.property_owner(), &mut workload.properties))
+            }
+            ["workload", at, "group_properties", _] => {
+                Some((PropertyOwner::Group, &mut self.workloads[at.parse::<usize>().ok()?].group_properties))
             }
             _ => None,
         }
@@ -208,7 +217,7 @@ impl Scenario {
 
     /// Returns why a server property has no effect on any of these nodes.
     fn unused_on_nodes(&self, name: &str, nodes: &[i32]) -> Option<NoEffect> {
-        use WorkloadKind::{Consume, Group, Pipeline, Produce, Transact};
+        use WorkloadKind::{Consume, Group, Pipeline, Produce, Share, Transact};
         let cluster = &self.cluster;
         let synonyms = keys::broker_key_synonyms(keys::find(ConfigScope::Broker, name)?.name);
         let is_set =
@@ -220,12 +229,17 @@ impl Scenario {
         let has_broker = nodes.iter().any(|id| *id <= cluster.brokers);
         let has_controller = nodes.iter().any(|id| cluster.initial_voters().contains(id));
         // Any other client may create topics, or log in.
-        let is_plain = |load: &Workload| matches!(load.kind, Produce | Consume | Group | Transact | Pipeline);
+        let is_plain = |load: &Workload| matches!(load.kind, Produce | Consume | Group | Share | Transact | Pipeline);
         let knows_clients = !self.workloads.is_empty() && self.workloads.iter().all(is_plain);
         let is_only = |key: &str| knows_clients && name == key;
-        let has_internal_topics = self.has_workload(&[Group, Transact, Pipeline]);
+        let has_internal_topics = self.has_workload(&[Group, Share, Transact, Pipeline]);
         first_of([
             (nodes.is_empty(), "every node overrides it", REMOVE),
+            (
+                self.is_overridden_by_share_groups(name),
+                "every share group overrides it",
+                "change 'group_properties' instead",
+            ),
             (starts_with(&BROKER_PREFIXES) && !has_broker, "only brokers read it", "set it for a broker"),
             (
                 starts_with(&CONTROLLER_PREFIXES) && !has_controller,
@@ -254,6 +268,11 @@ impl Scenario {
                 "write 'racks' in [cluster]",
             ),
         ])
+    }
+
+    fn is_overridden_by_share_groups(&self, name: &str) -> bool {
+        let is_overridden = |config| self.share_workloads().all(|it| self.group_config(&it.group(), config).is_some());
+        self.has_share_groups() && name.strip_prefix("group.").is_some_and(is_overridden)
     }
 
     /// Returns the config with which every topic overrides a server property.
@@ -305,7 +324,9 @@ impl Workload {
     }
 
     fn unused_key(&self, keys: &[&str], has_service: bool) -> Option<NoEffect> {
-        use WorkloadKind::{Commit, Consume, Group, Inspect, Produce, Quotas, Recreate, Service, Tenant, Transact};
+        use WorkloadKind::{
+            Commit, Consume, Group, Inspect, Produce, Quotas, Recreate, Service, Share, Tenant, Transact,
+        };
         let is = |kinds: &[WorkloadKind]| kinds.contains(&self.kind);
         let is_input = has_service && self.describes_input();
         let is_used = match keys {
@@ -315,11 +336,13 @@ impl Workload {
             ["waits" | "silence"] => is(&[Produce]),
             ["records"] => is(&[Produce, Transact]) || is_input,
             ["record_bytes"] => is(&[Produce, Transact]) && !is_input,
-            ["processing_time"] => is(&[Group, Consume]),
+            ["processing_time"] => is(&[Group, Share, Consume]),
+            ["poison" | "on_poison" | "renews" | "group_properties", ..] => is(&[Share]),
             ["keys"] => is(&[Produce]) || self.is_transactional(),
             ["delivers"] => is(&[Group, Service]),
-            ["churn" | "pattern"] => is(&[Group]),
-            ["mixed_protocols"] => self.kind.joins_group(),
+            ["churn"] => is(&[Group, Share]),
+            ["pattern"] => is(&[Group]),
+            ["mixed_protocols"] => self.kind.joins_consumer_group(),
             ["transactions", "offsets_percent" | "shares_id"] => is(&[Transact]),
             ["transactions", _] => self.is_transactional(),
             ["value" | "values" | "samples" | "id_field"] => is_input,
@@ -331,6 +354,13 @@ impl Workload {
         };
         first_of([
             (!is_used, "this kind of workload does not use it", REMOVE),
+            (keys == ["on_poison"] && self.poison.is_empty(), "no record is poison", "write poison = [5]"),
+            (keys == ["renews"] && !self.is_slow(), "the members take no time", "write 'processing_time'"),
+            (
+                matches!(keys, ["group_properties", name] if name.starts_with("consumer.")),
+                "only a consumer group reads it",
+                REMOVE,
+            ),
             (keys == ["rate_per_s"] && self.lockstep, "'lockstep' sets the pace", REMOVE),
             (keys == ["keys"] && self.key_field.is_some(), "'key_field' gives the keys", REMOVE),
         ])

@@ -29,6 +29,7 @@ pub mod schedule;
 pub mod schema;
 mod selector;
 mod service;
+mod shares;
 pub mod standard;
 mod step;
 mod time_span;
@@ -49,6 +50,7 @@ pub use operation::AdminOperation;
 pub use properties::PropertyMap;
 pub use selector::{ClusterView, NodeSelector, PartitionView};
 pub use service::{EFFECTS, ErrorClaim, OutputCounts, SchemaFile, json_pointer};
+pub use shares::{DEAD_LETTER_TOPIC, PoisonHandling};
 pub use step::{Step, StepAction, StepFault};
 pub use time_span::TimeSpan;
 pub use timeline::{ClientSplit, TimelineStep};
@@ -114,8 +116,9 @@ pub struct Scenario {
     #[schemars(with = "schema::Table<Expect>")]
     pub expect_with: SortedMap<String, Expect>,
     /// Lists of values to compare, such as `"producer.acks" = [1, "all"]`. Each combination runs on the same seeds. A
-    /// key is a property with the prefix `server.`, `topic.`, `producer.` or `consumer.`, or one of `topic.replicas`,
-    /// `topic.partitions`, `producer.record_bytes`, `consumer.processing_time`, `cluster.brokers`, `cluster.defaults`,
+    /// key is a property with the prefix `server.`, `topic.`, `group.`, `producer.` or `consumer.`, or one of
+    /// `topic.replicas`, `topic.partitions`, `producer.record_bytes`, `consumer.processing_time`,
+    /// `consumer.on_poison`, `consumer.renews`, `cluster.brokers`, `cluster.defaults`,
     /// `cluster.rack_delay` and `cluster.racks`, whose values are like `"a,b,c"`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub matrix: Matrix,
@@ -181,15 +184,15 @@ impl Scenario {
         self.workloads.iter().any(|workload| kinds.contains(&workload.kind))
     }
 
-    /// Returns the id of the first consumer group.
+    /// Returns the id of the first consumer group or share group.
     pub fn first_group(&self) -> Option<String> {
         self.workloads.iter().find(|workload| workload.kind.joins_group()).map(Workload::group)
     }
 
-    /// Returns the topics to which workloads write records without a tag.
+    /// Returns the topics to which workloads or brokers write records without a tag.
     pub fn untagged_topics(&self) -> SortedSet<String> {
         let writes = |load: &&Workload| matches!(load.kind, WorkloadKind::Raw | WorkloadKind::Recreate);
-        self.workloads.iter().filter(writes).map(|load| load.topic.clone()).collect()
+        self.workloads.iter().filter(writes).map(|load| load.topic.clone()).chain(self.dead_letter_topics()).collect()
     }
 
     /// Returns whether an admin operation may change the replicas of a partition or its `min.insync.replicas`.
@@ -223,14 +226,17 @@ impl Scenario {
     /// gregor's own tests allow for their short timeouts, so only the excess counts. It counts twice, because an
     /// election or a retry can just miss its chance.
     pub fn failover_allowance(&self) -> Duration {
+        /// The lock duration and the session timeout of a share group with the short defaults.
+        const SHORT_SHARE_TIME: Duration = Duration::from_secs(7);
         if self.has_test_timeouts() {
             let of_clients = self.workloads.iter().map(|workload| workload.options(Defaults::Short).excess_time());
-            return 2 * (self.cluster.excess_time() + of_clients.max().unwrap_or_default());
+            let of_shares = self.share_detection_time().saturating_sub(SHORT_SHARE_TIME);
+            return 2 * (self.cluster.excess_time() + of_shares + of_clients.max().unwrap_or_default());
         }
         let of_workload = |workload: &Workload| workload.options(self.cluster.defaults).detection_time();
         let of_clients = self.workloads.iter().map(of_workload).max().unwrap_or_default();
         let of_coordinator = Duration::from_millis(self.cluster.longest("group.consumer.session.timeout.ms"));
-        self.cluster.detection_time() + of_clients + of_coordinator
+        self.cluster.detection_time() + of_clients + of_coordinator + 2 * self.share_detection_time()
     }
 
     fn has_test_timeouts(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Pure. The `[matrix]` table, which turns one file into a scenario for each combination of values.
 
 use crate::{
-    Defaults, Scenario, TimeSpan,
+    Defaults, PoisonHandling, Scenario, TimeSpan,
     error::unknown,
     properties::{KeyUse, PropertyOwner, flatten},
     quantity::Scalar,
@@ -89,8 +89,14 @@ impl Scenario {
                 self.cluster.properties.set(name, value);
             }
             ("topic", name) => self.apply_to_topics(name, value)?,
+            ("group", name) => {
+                let mut groups =
+                    self.workloads.iter_mut().filter(|it| it.kind == crate::WorkloadKind::Share).peekable();
+                groups.peek().ok_or("the scenario has no share group: write the prefix 'server.' or 'consumer.'")?;
+                groups.for_each(|workload| workload.group_properties.set(name, value));
+            }
             (role @ ("producer" | "consumer"), name) => {
-                let produces = role == "producer";
+                let (produces, has_share_groups) = (role == "producer", self.has_share_groups());
                 let owner = PropertyOwner::Client { produces, consumes: !produces, ignored: &[] };
                 if owner.classify(name) == KeyUse::OfOtherClient {
                     return Err(format!("'{name}' belongs to the other kind of client: change the prefix"));
@@ -100,14 +106,29 @@ impl Scenario {
                 clients.peek().ok_or_else(|| format!("the scenario has no {role}: add a [[workload]]"))?;
                 for workload in clients {
                     match (produces, name) {
+                        (false, "renews" | "on_poison")
+                            if has_share_groups && workload.kind != crate::WorkloadKind::Share => {}
                         (true, "record_bytes") => workload.record_bytes = Some(number(key, value)?),
                         (false, "processing_time") => workload.processing_time = TimeSpan::parse(value)?,
+                        (false, "renews") => {
+                            workload.renews = value.parse().map_err(|_| unknown("value", value, ["true", "false"]))?;
+                        }
+                        (false, "on_poison") => {
+                            let parsed: Result<_, value::Error> =
+                                PoisonHandling::deserialize(value.into_deserializer());
+                            workload.on_poison =
+                                parsed.map_err(|_| unknown("value", value, ["release", "reject", "crash"]))?;
+                        }
                         _ => workload.properties.set(name, value),
                     }
                 }
             }
             (prefix, _) => {
-                return Err(unknown("matrix prefix", prefix, ["server", "topic", "producer", "consumer", "cluster"]));
+                return Err(unknown(
+                    "matrix prefix",
+                    prefix,
+                    ["server", "topic", "group", "producer", "consumer", "cluster"],
+                ));
             }
         }
         Ok(())

@@ -2,10 +2,7 @@
 
 use crate::{Scenario, error::unknown, properties::PropertyOwner, selector::parse_partition};
 use client::PartitionName;
-use metadata::{
-    config::{dynamic, keys::ConfigScope, values::lookup_key},
-    image::METADATA_VERSION,
-};
+use metadata::{config::dynamic, image::METADATA_VERSION};
 use protocol::ids::{BrokerId, Offset};
 use std::fmt;
 
@@ -45,6 +42,10 @@ pub enum AdminOperation {
     SetBroker(Option<BrokerId>, Vec<(String, String)>),
     /// Sets the configs of a group.
     SetGroup(String, Vec<(String, String)>),
+    /// Sets the start offset of an empty share group in a partition, at most to the end of its log.
+    ResetShareGroup(String, PartitionName, Offset),
+    /// Deletes an empty share group, or only its offsets of this topic.
+    DeleteShareGroup(String, Option<String>),
     /// Deletes a partition's records below this offset, or all committed records.
     Delete(PartitionName, Option<Offset>),
     /// Unregisters a broker, unless it is running.
@@ -66,6 +67,8 @@ impl AdminOperation {
                  'set orders min.insync.replicas=2', 'set broker 2 log.roll.ms=5000', \
                  'set all brokers log.roll.ms=5000', 'set group readers consumer.session.timeout.ms=50000', \
                  'delete orders-0 to 40', 'delete orders-0', 'unregister 3', \
+                 'reset share group workers orders-0 to 40', 'delete share group workers', \
+                 'delete share group workers offsets of orders', \
                  'finalize 33' or 'finalize transaction.version=2'"
             )
         };
@@ -95,6 +98,13 @@ impl AdminOperation {
                 let brokers: Option<Vec<BrokerId>> =
                     brokers.split(',').map(|id| id.parse().ok().map(BrokerId)).collect();
                 parse_partition(tp).zip(brokers).map(|(name, brokers)| Self::Reassign(name, brokers))
+            }
+            ["reset", "share", "group", group, tp, "to", offset] => parse_partition(tp)
+                .zip(offset.parse().ok().filter(|offset| *offset >= 0))
+                .map(|(name, offset)| Self::ResetShareGroup((*group).into(), name, Offset(offset))),
+            ["delete", "share", "group", group] => Some(Self::DeleteShareGroup((*group).into(), None)),
+            ["delete", "share", "group", group, "offsets", "of", topic] => {
+                Some(Self::DeleteShareGroup((*group).into(), Some((*topic).into())))
             }
             ["set", words @ ..] => Self::parse_set(words),
             _ => None,
@@ -154,10 +164,18 @@ impl Scenario {
             AdminOperation::SetGroup(name, _) if !groups.is_empty() && !groups.contains(name) => {
                 Err(unknown("group", name, groups.iter().map(String::as_str)))
             }
-            AdminOperation::SetGroup(_, configs) => configs
-                .iter()
-                .try_for_each(|(name, value)| lookup_key(ConfigScope::Group, name)?.check(value))
-                .map_err(|error| error.to_string()),
+            AdminOperation::SetGroup(_, configs) => {
+                configs.iter().try_for_each(|(name, value)| self.check_group_config(name, value))
+            }
+            AdminOperation::ResetShareGroup(name, ..) | AdminOperation::DeleteShareGroup(name, _)
+                if self.share_workloads().all(|load| load.group() != *name) =>
+            {
+                Err(format!("'{name}' is not a share group: write it as the group.id of a \"share\" workload"))
+            }
+            AdminOperation::ResetShareGroup(_, tp, _) => self.check_partition(tp),
+            AdminOperation::DeleteShareGroup(_, topic) => {
+                topic.iter().try_for_each(|it| self.check_topic_name(it).map(drop))
+            }
             AdminOperation::Move(..) if self.cluster.log_directories < 2 => {
                 Err("a move needs several log directories: write log_directories = 2 in [cluster]".into())
             }
@@ -188,6 +206,9 @@ impl fmt::Display for AdminOperation {
             Self::SetGroup(name, configs) => write_set(f, &format!("group {name}"), configs),
             Self::Finalize(feature, level) if feature == METADATA_VERSION => write!(f, "finalize {level}"),
             Self::Finalize(feature, level) => write!(f, "finalize {feature}={level}"),
+            Self::ResetShareGroup(group, name, offset) => write!(f, "reset share group {group} {name} to {offset}"),
+            Self::DeleteShareGroup(group, None) => write!(f, "delete share group {group}"),
+            Self::DeleteShareGroup(group, Some(topic)) => write!(f, "delete share group {group} offsets of {topic}"),
             Self::Unregister(broker_id) => write!(f, "unregister {broker_id}"),
             Self::Delete(name, None) => write!(f, "delete {name}"),
             Self::Delete(name, Some(before)) => write!(f, "delete {name} to {before}"),
@@ -236,6 +257,9 @@ mod tests {
             "delete orders-0 to 40",
             "delete orders-0",
             "unregister 3",
+            "reset share group workers orders-0 to 40",
+            "delete share group workers",
+            "delete share group workers offsets of orders",
             "finalize 33",
             "finalize transaction.version=2",
         ] {

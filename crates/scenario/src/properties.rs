@@ -127,6 +127,7 @@ pub(crate) enum PropertyOwner {
     /// One node, which can also have its own rack.
     Node,
     Topic,
+    Group,
     Client {
         produces: bool,
         consumes: bool,
@@ -161,6 +162,7 @@ impl PropertyOwner {
         };
         match self {
             Self::Topic => in_scope(ConfigScope::Topic),
+            Self::Group => in_scope(ConfigScope::Group),
             Self::Node if name == RACK_PROPERTY => KeyUse::Used,
             _ if is_security_key(name) => KeyUse::Replaced,
             Self::Server | Self::Node if is_of_hosts => KeyUse::Replaced,
@@ -194,6 +196,7 @@ impl PropertyOwner {
             (KeyUse::Unknown(Some(nearest)), _) => Err(format!("unknown property '{name}': did you mean '{nearest}'?")),
             (KeyUse::Used, Self::Server | Self::Node) => check_in(ConfigScope::Broker),
             (KeyUse::Used, Self::Topic) => check_in(ConfigScope::Topic),
+            (KeyUse::Used, Self::Group) => check_in(ConfigScope::Group),
             (KeyUse::Used, Self::Client { .. }) => clients::check_value(name, value),
             _ => Ok(()),
         }

@@ -47,7 +47,7 @@ impl Scenario {
         self.removal() == RecordRemoval::Deletion || self.changes_replicas()
     }
 
-    fn operations(&self) -> impl Iterator<Item = AdminOperation> {
+    pub(crate) fn operations(&self) -> impl Iterator<Item = AdminOperation> {
         self.timeline.iter().filter_map(|step| AdminOperation::parse(step.operation.as_deref()?).ok())
     }
 

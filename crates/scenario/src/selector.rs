@@ -2,7 +2,7 @@
 
 use crate::{ClusterSpec, Scenario, WorkloadKind, error::unknown};
 use client::PartitionName;
-use protocol::{ids::PartitionIndex, transaction::TRANSACTION_STATE_TOPIC};
+use protocol::{ids::PartitionIndex, topic_name::SHARE_STATE_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
 
 /// The topic that stores the groups and their offsets.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -34,6 +34,8 @@ pub enum NodeSelector {
     GroupCoordinator,
     /// `transaction coordinator`: the one that wrote the latest record.
     TransactionCoordinator,
+    /// `share coordinator of orders-0`: the one that stores this partition for the first share group that reads it.
+    ShareCoordinator(PartitionName),
     /// `client 2`, counted from 1 through all workloads.
     Client(i32),
     /// `service 2`: an instance of the service, counted from 1.
@@ -62,6 +64,8 @@ pub struct ClusterView {
     pub group_coordinator: Option<i32>,
     /// The transaction coordinator that wrote the latest record.
     pub transaction_coordinator: Option<i32>,
+    /// The share coordinator of [`NodeSelector::partition`].
+    pub share_coordinator: Option<i32>,
 }
 
 /// The selectors that consist of fixed words.
@@ -96,18 +100,23 @@ impl NodeSelector {
             ["service", number] => number.parse().ok().map(Self::Service),
             ["leader", "of", tp] => parse_partition(tp).map(Self::Leader),
             ["follower", "of", tp] => parse_partition(tp).map(Self::Follower),
+            ["share", "coordinator", "of", tp] => parse_partition(tp).map(Self::ShareCoordinator),
             ["replica", number, "of", tp] => {
                 number.parse().ok().zip(parse_partition(tp)).map(|(number, tp)| Self::Replica(number, tp))
             }
             _ => role().or_else(ids),
         };
         parsed.ok_or_else(|| {
+            if words == ["share", "coordinator"] {
+                return "each partition has its own share coordinator: write 'share coordinator of orders-0'".into();
+            }
             let tp = match words[..] {
                 [.., "of", tp] if parse_partition(tp).is_some() => tp.to_owned(),
                 [.., "of", topic] => format!("{topic}-0"),
                 _ => "orders-0".to_owned(),
             };
-            let of_partition = ["leader", "follower", "replica 2"].map(|role| format!("{role} of {tp}"));
+            let of_partition =
+                ["leader", "follower", "replica 2", "share coordinator"].map(|role| format!("{role} of {tp}"));
             let forms =
                 ["1", "rack a", "client 1", "service 1"].into_iter().chain(of_partition.iter().map(String::as_str));
             unknown("selector", text, forms.chain(ROLES.map(|(name, _)| name)))
@@ -117,7 +126,7 @@ impl NodeSelector {
     /// Returns the partition whose state the selector depends on.
     pub fn partition(&self) -> Option<&PartitionName> {
         match self {
-            Self::Leader(tp) | Self::Follower(tp) | Self::Replica(_, tp) => Some(tp),
+            Self::Leader(tp) | Self::Follower(tp) | Self::Replica(_, tp) | Self::ShareCoordinator(tp) => Some(tp),
             _ => None,
         }
     }
@@ -151,6 +160,7 @@ impl NodeSelector {
             Self::TransactionCoordinator => {
                 one(view.transaction_coordinator, "no transaction coordinator has written a record".into())
             }
+            Self::ShareCoordinator(tp) => one(view.share_coordinator, format!("{tp} has no share coordinator")),
             Self::Leader(tp) => one(state(tp)?.leader, format!("{tp} has no leader")),
             Self::Follower(tp) => {
                 let PartitionView { leader, replicas, isr } = state(tp)?;
@@ -204,6 +214,11 @@ impl Scenario {
             NodeSelector::TransactionCoordinator if !self.has_transactions() => {
                 Err("there is no transaction coordinator without a workload of kind \"transact\"".into())
             }
+            NodeSelector::ShareCoordinator(tp)
+                if instances == 0 && !self.share_groups_by_topic().contains_key(&*tp.topic) =>
+            {
+                Err(format!("{tp} has no share coordinator without a workload of kind \"share\" on its topic"))
+            }
             NodeSelector::Ids(_)
             | NodeSelector::All
             | NodeSelector::Brokers
@@ -224,6 +239,9 @@ impl Scenario {
             }
             None if name == TRANSACTION_STATE_TOPIC && self.has_transactions() => {
                 Ok(internal("transaction.state.log.num.partitions"))
+            }
+            None if name == SHARE_STATE_TOPIC && self.has_share_groups() => {
+                Ok(internal("share.coordinator.state.topic.num.partitions"))
             }
             None => Err(unknown("topic", name, self.topics.iter().map(|topic| topic.name.as_str()))),
         }

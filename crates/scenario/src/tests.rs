@@ -167,7 +167,7 @@ fn messages_and_reference_show_no_internal_word() {
     let errors =
         ["xyzzy = 1", "timeline = [{ at = '1s', fault = 'xyzzy' }]"].map(|it| load_with(it, "", "").unwrap_err());
     let kind = Scenario::parse("workload = [{ kind = 'xyzzy' }]").unwrap_err().message;
-    assert!(kind.ends_with("write one of produce, consume, group, transact, pipeline, service"), "{kind}");
+    assert!(kind.ends_with("write one of produce, consume, group, share, transact, pipeline, service"), "{kind}");
     assert!(errors[0].contains("seeds") && errors[1].contains("power-loss"), "{errors:?}");
     for word in ["stress", "header-flip", "reread", "slowdown"] {
         assert!(!errors.concat().contains(word) && !schema::reference().contains(word), "{word}");

@@ -44,7 +44,8 @@ pub struct TimelineStep {
     pub fault: Option<String>,
     /// The target of the fault: `2`, `[1, 2]`, `all`, `all brokers`, `all controllers`, `rack a`,
     /// `leader of orders-0`, `follower of orders-0`, `replica 2 of orders-0`, `active controller`,
-    /// `majority of controllers`, `group coordinator`, `transaction coordinator`, `client 1`, or `service 1`.
+    /// `majority of controllers`, `group coordinator`, `transaction coordinator`, `share coordinator of orders-0`,
+    /// `client 1`, or `service 1`.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "Scalar::optional")]
     #[schemars(with = "Option<Scalar>")]
     pub node: Option<String>,
@@ -102,6 +103,8 @@ pub struct TimelineStep {
     /// `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`,
     /// `set orders min.insync.replicas=2`, `set broker 2 log.roll.ms=5000`, `set all brokers log.roll.ms=5000`,
     /// `set group readers consumer.session.timeout.ms=50000`,
+    /// `reset share group workers orders-0 to 40`, `delete share group workers`,
+    /// `delete share group workers offsets of orders`,
     /// `delete orders-0 to 40`, `unregister 3` or `finalize transaction.version=2`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,

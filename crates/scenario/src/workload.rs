@@ -1,8 +1,8 @@
 //! Pure. The workloads of a scenario: sets of clients with the same behaviour.
 
 use crate::{
-    ClientOptions, CopiedProperties, Defaults, InvalidValue, OutputCounts, PropertyMap, Scenario, SchemaFile, TimeSpan,
-    TransactionSpec,
+    ClientOptions, CopiedProperties, Defaults, InvalidValue, OutputCounts, PoisonHandling, PropertyMap, Scenario,
+    SchemaFile, TimeSpan, TransactionSpec,
     error::unknown,
     is_default, is_one, one,
     properties::{KeyUse, PropertyOwner},
@@ -24,7 +24,7 @@ const STORED_BYTES_MAX: f64 = 1e9;
 const LIGHT_BYTES_PER_S_MAX: u64 = 100_000;
 const PROCESSING_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// A pipeline reads all committed records in batches of its own size, and commits offsets in its transactions.
-const IGNORED_BY_PIPELINE: [&str; 11] = [
+const IGNORED_BY_PIPELINE: [&str; 13] = [
     "auto.commit.interval.ms",
     "auto.offset.reset",
     "check.crcs",
@@ -36,9 +36,11 @@ const IGNORED_BY_PIPELINE: [&str; 11] = [
     "max.block.ms",
     "max.partition.fetch.bytes",
     "max.poll.records",
+    "share.acknowledgement.mode",
+    "share.acquire.mode",
 ];
 /// A consumer without a group always starts at the beginning.
-const IGNORED_WITHOUT_GROUP: [&str; 11] = [
+const IGNORED_WITHOUT_GROUP: [&str; 13] = [
     "auto.commit.interval.ms",
     "auto.offset.reset",
     "enable.auto.commit",
@@ -48,6 +50,22 @@ const IGNORED_WITHOUT_GROUP: [&str; 11] = [
     "group.remote.assignor",
     "heartbeat.interval.ms",
     "max.poll.interval.ms",
+    "partition.assignment.strategy",
+    "session.timeout.ms",
+    "share.acknowledgement.mode",
+    "share.acquire.mode",
+];
+/// A share consumer has no offsets, and its group sets the rest (`ShareConsumerConfig`).
+const IGNORED_BY_SHARE_GROUP: [&str; 11] = [
+    "auto.commit.interval.ms",
+    "auto.offset.reset",
+    "enable.auto.commit",
+    "group.instance.id",
+    "group.protocol",
+    "group.remote.assignor",
+    "heartbeat.interval.ms",
+    "isolation.level",
+    "max.partition.fetch.bytes",
     "partition.assignment.strategy",
     "session.timeout.ms",
 ];
@@ -82,10 +100,23 @@ pub struct Workload {
     /// compress. If the workload then writes more than 100 KB/s, it stops when the timeline ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record_bytes: Option<u32>,
-    /// The time that a `group` or `consume` client takes for each record, such as `"100ms"`. It processes all records of
-    /// one poll before it polls again. The default is none.
+    /// The time that a `group`, `share` or `consume` client takes for each record, such as `"100ms"`. It processes all
+    /// records of one poll before it polls again. The default is none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub processing_time: TimeSpan,
+    /// The records that the members of a share group cannot process, such as `[5, 20]`. Each producer counts its records
+    /// from 0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub poison: Vec<u64>,
+    /// What a member does with a `poison` record.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub on_poison: PoisonHandling,
+    /// Whether the members of a share group renew their locks after half of the lock duration (KIP-1222).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub renews: bool,
+    /// The configs of a share group, such as `share.delivery.count.limit` or `errors.deadletterqueue.topic.name`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub group_properties: PropertyMap,
     /// The number of distinct record keys. With keys, some records are tombstones, except in a service's input. By
     /// default records have no keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -224,6 +255,10 @@ impl Workload {
             records: None,
             record_bytes: None,
             processing_time: TimeSpan::default(),
+            poison: Vec::new(),
+            on_poison: PoisonHandling::default(),
+            renews: false,
+            group_properties: PropertyMap::new(),
             keys: None,
             delivers: DeliverySemantics::default(),
             churn: false,
@@ -262,7 +297,11 @@ impl Workload {
 
     /// Returns the id of the group that the clients join.
     pub fn group(&self) -> String {
-        let role = if self.kind == WorkloadKind::Pipeline { "pipeline" } else { "readers" };
+        let role = match self.kind {
+            WorkloadKind::Pipeline => "pipeline",
+            WorkloadKind::Share => "workers",
+            _ => "readers",
+        };
         self.properties.get("group.id").map_or_else(|| format!("{role}-of-{}", self.topic), |id| id.trim().to_owned())
     }
 
@@ -308,6 +347,8 @@ pub enum WorkloadKind {
     Reread,
     /// Consumes as a member of a group, and commits offsets. The timeline starts after its first commit.
     Group,
+    /// Consumes as a member of a share group (KIP-932), and acknowledges each record. The group starts at offset 0.
+    Share,
     /// Writes to several partitions in transactions, commits or aborts them, and reads in between.
     Transact,
     /// Consumes as a group member, and writes each record's output and the group's offsets in one transaction.
@@ -351,7 +392,7 @@ impl WorkloadKind {
     /// Returns whether this is an admin workload or a tenant. Both stop when the faults end, and are never killed.
     pub fn is_operator(self) -> bool {
         match self {
-            Self::Produce | Self::Consume | Self::Reread | Self::Group | Self::Raw => false,
+            Self::Produce | Self::Consume | Self::Reread | Self::Group | Self::Share | Self::Raw => false,
             Self::Transact | Self::Pipeline | Self::Service => false,
             Self::Tenant | Self::Acls | Self::Quotas => true,
             Self::Commit | Self::Inspect | Self::Minimal => true,
@@ -368,11 +409,16 @@ impl WorkloadKind {
 
     /// Returns whether the clients have a consumer.
     pub fn consumes(self) -> bool {
-        matches!(self, Self::Consume | Self::Reread | Self::Group | Self::Pipeline)
+        matches!(self, Self::Consume | Self::Reread | Self::Group | Self::Pipeline | Self::Share)
+    }
+
+    /// Returns whether the clients are members of a consumer group or of a share group.
+    pub fn joins_group(self) -> bool {
+        self.joins_consumer_group() || self == Self::Share
     }
 
     /// Returns whether the clients are members of a consumer group.
-    pub fn joins_group(self) -> bool {
+    pub fn joins_consumer_group(self) -> bool {
         matches!(self, Self::Group | Self::Pipeline)
     }
 
@@ -380,7 +426,7 @@ impl WorkloadKind {
     pub fn role(self) -> &'static str {
         match self {
             Self::Produce | Self::Transact => "producer",
-            Self::Consume | Self::Reread | Self::Group => "consumer",
+            Self::Consume | Self::Reread | Self::Group | Self::Share => "consumer",
             Self::Pipeline => "pipeline",
             Self::Service => "service",
             Self::Raw => "raw client",
@@ -394,6 +440,8 @@ impl WorkloadKind {
             Self::Transact => &["max.block.ms"],
             Self::Pipeline => &IGNORED_BY_PIPELINE,
             Self::Consume | Self::Reread => &IGNORED_WITHOUT_GROUP,
+            Self::Group => &["share.acknowledgement.mode", "share.acquire.mode"],
+            Self::Share => &IGNORED_BY_SHARE_GROUP,
             _ => &[],
         };
         PropertyOwner::Client { produces: self.produces(), consumes: self.consumes(), ignored }
@@ -449,6 +497,9 @@ impl Scenario {
         let options = workload.options(self.cluster.defaults);
         options.check(workload.is_transactional()).map_err(|invalid| invalid.within("properties"))?;
         self.check_transactions(workload).or_else(|message| fail("transactions", message))?;
+        if workload.kind == WorkloadKind::Share {
+            self.check_share_workload(workload)?;
+        }
         if self.generated.is_some() {
             return Ok(());
         }
@@ -493,6 +544,7 @@ impl Scenario {
         let internal = [
             ("offsets.topic.replication.factor", joins || workload.is_transactional()),
             ("transaction.state.log.replication.factor", workload.is_transactional()),
+            ("share.coordinator.state.topic.replication.factor", workload.kind == WorkloadKind::Share),
         ];
         for (key, _) in internal.into_iter().filter(|(_, is_needed)| *is_needed) {
             let (replicas, brokers) = (cluster.longest(key), cluster.brokers);
@@ -502,7 +554,9 @@ impl Scenario {
             }
         }
         let fail = |key, message: String| Err(InvalidValue::at(&["properties", key], message));
-        if let (true, GroupProtocol::Classic(classic)) = (joins, options.group("", 0).protocol) {
+        if let (true, GroupProtocol::Classic(classic)) =
+            (workload.kind.joins_consumer_group(), options.group("", 0).protocol)
+        {
             let [least, most] = ["min", "max"].map(|end| cluster.longest(&format!("group.{end}.session.timeout.ms")));
             if !(least..=most).contains(&(classic.session_timeout.as_millis() as u64)) {
                 let message = format!("the brokers allow a session.timeout.ms from {least} to {most}");

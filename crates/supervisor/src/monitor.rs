@@ -10,13 +10,15 @@ use collections::SortedMap;
 use futures_util::future::select;
 use protocol::{
     coordinator::partition_for,
+    ids::TopicPartition,
     ids::{LeaderEpoch, PartitionIndex, TopicId},
     messages::{
         ListOffsetsRequest, MetadataRequest, MetadataResponse, WireBrokerId,
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
         topic_name,
     },
-    topic_name::OFFSETS_TOPIC,
+    share::SharePartitionKey,
+    topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
 };
 use runtime::{
     sync::{self, Lock, LockGuard, LockRank, ShutdownTrigger},
@@ -53,7 +55,7 @@ pub struct ObservedCluster {
 }
 
 impl ObservedCluster {
-    fn record_metadata(&mut self, reporter: i32, asked_at: time::Instant, response: &MetadataResponse) {
+    pub(crate) fn record_metadata(&mut self, reporter: i32, asked_at: time::Instant, response: &MetadataResponse) {
         let ids = |brokers: &[WireBrokerId]| brokers.iter().map(|id| id.0).collect();
         self.reports.insert(reporter, (asked_at, response.brokers.iter().map(|broker| broker.node_id.0).collect()));
         for topic in &response.topics {
@@ -95,8 +97,18 @@ impl ObservedCluster {
 
     /// Returns the leader of the partition that stores a group.
     pub fn group_coordinator(&self, group: &str) -> Option<i32> {
-        let count = self.partitions.keys().filter(|tp| &*tp.topic == OFFSETS_TOPIC).count();
-        self.partition(&PartitionName::new(OFFSETS_TOPIC, partition_for(group, count)))?.leader
+        self.coordinator(OFFSETS_TOPIC, group)
+    }
+
+    /// Returns the leader of the partition that stores a share group's state of a partition.
+    pub fn share_coordinator(&self, group: &str, name: &PartitionName) -> Option<i32> {
+        let tp = TopicPartition { topic_id: self.partitions.get(name)?.topic_id, partition: name.partition };
+        self.coordinator(SHARE_STATE_TOPIC, &SharePartitionKey { group_id: group.into(), tp }.to_string())
+    }
+
+    fn coordinator(&self, topic: &str, key: &str) -> Option<i32> {
+        let count = self.partitions.keys().filter(|tp| &*tp.topic == topic).count();
+        self.partition(&PartitionName::new(topic, partition_for(key, count)))?.leader
     }
 
     /// Returns the number of times that a partition of the selected topics got another leader.

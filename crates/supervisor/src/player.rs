@@ -37,6 +37,8 @@ pub struct PlayerSetup {
     pub proxy: Option<Arc<Proxy>>,
     /// The group of the selector `group coordinator`, unless there is a service.
     pub group: Option<String>,
+    /// The group of the selector `share coordinator`, by topic.
+    pub share_groups: SortedMap<String, String>,
     /// The user's service, whose messages the conditions then count.
     pub service: Option<Arc<dyn ExternalService>>,
     /// The clients of the workloads, if each is a process.
@@ -56,7 +58,17 @@ impl PlayerSetup {
     pub fn watch(cluster: Arc<LocalCluster>) -> Result<Self, SupervisorError> {
         let monitor = ClusterMonitor::start(&cluster)?;
         let log = Arc::new(|_: &str, _: &str| ());
-        Ok(Self { cluster, monitor, proxy: None, group: None, service: None, clients: None, operator: None, log })
+        Ok(Self {
+            cluster,
+            monitor,
+            proxy: None,
+            group: None,
+            share_groups: SortedMap::new(),
+            service: None,
+            clients: None,
+            operator: None,
+            log,
+        })
     }
 
     fn measure(&self, measure: &Measure) -> Option<i64> {
@@ -75,6 +87,10 @@ impl PlayerSetup {
         let group = self.service.as_ref().map_or_else(|| self.group.clone(), |service| service.group());
         let observed = self.monitor.observed();
         view.partition = selector.partition().and_then(|tp| observed.partition(tp)).cloned();
+        if let NodeSelector::ShareCoordinator(tp) = selector {
+            let group = self.share_groups.get(&*tp.topic).or(group.as_ref());
+            view.share_coordinator = group.and_then(|group| observed.share_coordinator(group, tp));
+        }
         view.group_coordinator = group.and_then(|group| observed.group_coordinator(&group));
         self.cluster.resolve(selector, &view).map_err(|error| error.message)
     }

@@ -1,6 +1,7 @@
 //! Pure. The events of the cluster that can explain what clients experienced: faults, acknowledgements, elections, and
 //! the removal of records from a replica. All times are virtual nanoseconds.
 
+use super::shares::ShareGroupTrace;
 use crate::{
     event::{
         ClientEvent, ClusterEvent, DiskChange, MemberAction, MemberEvent,
@@ -16,7 +17,7 @@ use protocol::{
     ids::{BrokerId, Offset, ProducerId, TopicPartition},
     transaction::TransactionResult,
 };
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, sync::Arc};
 use storage::event::{AppendOrigin, BatchKind, LogEvent};
 
 /// A fault, from its start to its end.
@@ -150,6 +151,8 @@ pub struct Causes {
     pub partitions: SortedMap<TopicPartition, PartitionCauses>,
     /// The times at which a member of each group learned that it had lost its partitions.
     pub lost_assignments: SortedMap<String, Vec<u64>>,
+    /// What the members of each share group have seen.
+    pub share_groups: SortedMap<Arc<str>, ShareGroupTrace>,
     /// The sends that were rejected for their size: the time, the partition and the error of each.
     pub too_large: Vec<(u64, String, String)>,
     /// The time of each node's latest power loss.
@@ -173,6 +176,9 @@ impl Causes {
                 partition, producer_id, kind, origin: AppendOrigin::Leader, ..
             }) => {
                 self.partitions.entry(*partition).or_default().appended(at, *producer_id, *kind);
+            }
+            AnyEvent::ShareClient(event) => {
+                self.share_groups.entry(event.group.clone()).or_default().observe(at, &event.member_id, &event.action)
             }
             AnyEvent::Member(MemberEvent { member, action: MemberAction::Revoked { lost: true, .. } }) => {
                 self.lost_assignments.entry(member.group.clone()).or_default().push(at);

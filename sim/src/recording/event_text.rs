@@ -9,6 +9,7 @@ use runtime::observe::Event;
 use storage::event::LogEvent;
 
 mod coordinators;
+mod share_clients;
 mod transactional_clients;
 
 /// The human-readable description of an event.
@@ -33,6 +34,7 @@ pub fn describe(event: AnyEvent<'_>) -> EventText {
         AnyEvent::Controller(event) => controller(event),
         AnyEvent::Client(event) => client(event),
         AnyEvent::Member(event) => member(event),
+        AnyEvent::ShareClient(event) => share_clients::describe(event),
         AnyEvent::Transaction(event) => transactional_clients::describe(event),
         AnyEvent::Tenant(event) => {
             EventText { event: event.kind(), partition: None, what: event.to_string(), notable: false }

@@ -64,6 +64,10 @@ impl ClientLiveness {
             _ => {}
         }
         match fact {
+            AnyEvent::ShareClient(event) => {
+                let new = event.action.delivery().filter(|delivery| delivery.tag.is_some_and(|tag| self.is_new(tag)));
+                self.processed.extend(new.map(|delivery| (event.group.to_string(), delivery.from.by_id())));
+            }
             AnyEvent::Member(MemberEvent { member, .. }) if !self.groups.contains_key(&member.reader) => {
                 self.groups.insert(member.reader, member.group.clone());
             }

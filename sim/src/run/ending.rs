@@ -49,7 +49,9 @@ pub(super) struct OfflinePartition {
 }
 
 /// Returns the partitions of a topic, each with its name and its state.
-fn partitions_of(topic: &TopicImage) -> impl Iterator<Item = (TopicPartition, PartitionName, &PartitionImage)> {
+pub(super) fn partitions_of(
+    topic: &TopicImage,
+) -> impl Iterator<Item = (TopicPartition, PartitionName, &PartitionImage)> {
     topic.partitions().map(|(partition, state)| {
         (TopicPartition { topic_id: topic.id, partition }, PartitionName::new(&topic.name, partition), state)
     })
@@ -65,7 +67,9 @@ impl Runner {
         let pipelines_ns = if self.scenario.has_transactions() { PIPELINE_STOP_TIMEOUT_NS } else { 0 };
         self.within(limit + pipelines_ns, why, running.stop_writers()).await?;
         self.await_transactions().await?;
+        self.cluster.shared().borrow_mut().causes.share_groups.values_mut().for_each(|it| it.begin_progress_check());
         self.program_error = self.within(limit, why, running.stop()).await?.err();
+        self.unfinished_share_group().map_or(Ok(()), |why| Err(Some(why)))?;
         self.offline = Some(self.drain_all().await?);
         if self.scenario.stress { self.stop_all_nodes().await } else { Ok(()) }
     }
@@ -304,7 +308,7 @@ impl Runner {
                 return Some(format!("group {} has processed no new record from {name}", load.group()));
             }
         }
-        None
+        self.stalled_share_group(&is_written)
     }
 
     /// Describes a `transact` client, or a pipeline with new input, that has committed no new record.
@@ -326,7 +330,7 @@ impl Runner {
     }
 
     /// Returns whether the run has transactions, and no lost or offline partition can keep one open, as in Kafka.
-    fn expects_transactions_to_end(&self) -> bool {
+    pub(super) fn expects_transactions_to_end(&self) -> bool {
         self.scenario.has_transactions()
             && self.cluster.ledger().guarantees_transactions()
             && self.offline_partitions().is_empty()
@@ -466,7 +470,7 @@ impl Runner {
     }
 
     /// Returns the partitions that accept no `acks=all` write, or cannot be read to their end.
-    fn offline_partitions(&self) -> Vec<OfflinePartition> {
+    pub(super) fn offline_partitions(&self) -> Vec<OfflinePartition> {
         let ledger = self.cluster.ledger();
         let describe = |(tp, state): (TopicPartition, &PartitionImage)| {
             let is_lost = |id: &&BrokerId| self.cluster.is_lost(id.0);

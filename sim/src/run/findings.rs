@@ -2,13 +2,16 @@
 //! which only another run can confirm (`batch::advice`).
 
 mod clients;
+mod shares;
 
 use super::{Finding, ending::OfflinePartition};
 use crate::{
     ledger::Ledger,
     recording::causes::{Acknowledgement, Causes, FaultSpan, Leadership, PartitionCauses, Removal, RemovalCause},
 };
-use OutcomeName::{AbortedReads, Duplicated, Expired, Lost, Reordered, Skipped, Torn, Unread};
+use OutcomeName::{
+    AbortedReads, DeadLettered, Duplicated, Expired, GivenUp, Lost, Redelivered, Reordered, Skipped, Torn, Unread,
+};
 use client::{PartitionName, producer::Acks};
 use collections::SortedMap;
 use history::{
@@ -74,9 +77,12 @@ impl Explainer<'_> {
             of_records(AbortedReads),
             of_records(Expired),
             of_records(Skipped),
+            of_records(GivenUp),
+            of_records(DeadLettered),
             of_records(Unread),
             of_records(Duplicated),
             of_records(Reordered),
+            of_records(Redelivered),
             self.too_large(measured.outcomes.acknowledged.unwrap_or(0)),
             self.slow_polls(None).filter(|_| measured.outcomes.unread == Some(0)),
             measured.write_outage.as_ref().and_then(|outage| self.outage(OutcomeName::WriteOutage, outage)),
@@ -137,6 +143,9 @@ impl Explainer<'_> {
             Expired => (records, word("was deleted before it was read", "were deleted before they were read")),
             Skipped => (records, word("was passed but never processed", "were passed but never processed")),
             Unread => (records, word("was never read", "were never read")),
+            GivenUp => (records, word("was given up and never processed", "were given up and never processed")),
+            DeadLettered => (records, "went to the dead-letter topic"),
+            Redelivered => (word("delivery of a record", "deliveries of records"), "repeated an earlier one"),
             Duplicated => {
                 (word("extra copy of a record", "extra copies of records"), word("is in the log", "are in the log"))
             }
@@ -154,6 +163,9 @@ impl Explainer<'_> {
             at_seconds: self.seconds(first.acknowledged_at.unwrap_or(first.sent_at)),
             ..finding
         };
+        if let Some(finding) = self.of_share_group(&affected, &measured.affected[&outcome], &finding) {
+            return Some(finding);
+        }
         let is_aborted = || {
             first.transaction.is_some() && !self.ledger.has_loss(affected.tp) && measured.outcomes.offline == Some(0)
         };

@@ -3,7 +3,10 @@
 
 use super::*;
 use crate::{
-    event::{ClientEvent, MemberAction, MemberEvent, PartitionName, RecordTag, TransactionAction, TransactionEvent},
+    event::{
+        ClientEvent, MemberAction, MemberEvent, PartitionName, RecordTag, ShareAction, ShareClientEvent,
+        TransactionAction, TransactionEvent,
+    },
     loading,
 };
 use broker::event::ReplicaEvent;
@@ -21,6 +24,7 @@ struct History {
     /// The generation of each assignment until the first member stopped, and whether a record had been sent by then.
     generations: Vec<(i32, bool)>,
     has_stopped: bool,
+    shares: Vec<ShareClientEvent>,
     /// The node that led each partition, each time that one became its leader.
     leaders: SortedMap<(TopicId, i32), Vec<u64>>,
 }
@@ -41,6 +45,7 @@ fn record(scenario: Scenario) -> (RunOutcome, History) {
             simulation::subscribe(Box::new(move |envelope, event| {
                 let (any, mut history): (&dyn Any, _) = (event, history.lock());
                 history.clients.extend(any.downcast_ref::<ClientEvent>().map(|event| (envelope.at, event.clone())));
+                history.shares.extend(any.downcast_ref::<ShareClientEvent>().cloned());
                 let action = any.downcast_ref::<TransactionEvent>().map(|event| &event.action);
                 match (action, any.downcast_ref(), history.transactions.last_mut()) {
                     (Some(TransactionAction::Began { .. }), ..) => history.transactions.push((Vec::new(), None)),
@@ -170,6 +175,22 @@ impl History {
         self.transactions.iter().map(count).sum()
     }
 
+    /// Recounts an outcome of share groups that finish all records of one partition, without faults.
+    fn recount_shares(&self, name: OutcomeName) -> usize {
+        let all = |pick: fn(&ShareAction) -> Option<Offset>| {
+            Vec::from_iter(self.shares.iter().filter_map(|event| Some((&event.group, pick(&event.action)?))))
+        };
+        let delivered = all(|it| if let ShareAction::Delivered(one) = it { Some(one.offset) } else { None });
+        let processed = all(|it| if let ShareAction::Processed(one) = it { Some(one.offset) } else { None });
+        let letters = all(|it| if let ShareAction::DeadLetterRead(_, offset, _) = it { Some(*offset) } else { None });
+        let records = SortedSet::from_iter(&delivered).len();
+        match name {
+            OutcomeName::Redelivered => delivered.len() - records,
+            OutcomeName::DeadLettered => letters.len(),
+            _ => records - processed.len() - letters.len(),
+        }
+    }
+
     /// Returns the value of an outcome in a scenario with one topic and at most one group, which reads one partition.
     fn recount(&self, name: OutcomeName, has_retention: bool) -> u64 {
         let log = self.polls(|reader| reader == ClientEvent::DRAIN);
@@ -206,6 +227,7 @@ impl History {
             OutcomeName::Reprocessed => {
                 group.len() - group.iter().map(|poll| (poll.offset, poll.tag)).collect::<SortedSet<_>>().len()
             }
+            OutcomeName::GivenUp | OutcomeName::DeadLettered | OutcomeName::Redelivered => self.recount_shares(name),
             OutcomeName::Failed => self.sent().len() - self.acknowledged().len(),
             OutcomeName::WriteOutage => return self.write_outage(),
             OutcomeName::ReadOutage => return self.read_outage(&group),
@@ -231,7 +253,7 @@ impl History {
 #[test]
 fn each_outcome_is_positive_in_some_scenario_and_equals_its_recount_in_all() {
     let mut positive = SortedSet::new();
-    let names = "duplicated expired failed lost offline reordered reprocessed skipped torn unread";
+    let names = "duplicated expired failed given-up lost offline reordered reprocessed skipped torn unread";
     for name in names.split(' ') {
         let has_retention = name == "expired";
         let file = format!("{}/../scenarios/outcomes/{name}.toml", env!("CARGO_MANIFEST_DIR"));
@@ -242,9 +264,10 @@ fn each_outcome_is_positive_in_some_scenario_and_equals_its_recount_in_all() {
             let Some(measured) = outcome.outcomes.get(name) else { continue };
             // The history does not show when a partition that stays offline would have responded, and the
             // recount of the outages knows only producers without transactions, and groups that miss nothing.
-            let Outcomes { offline, torn, unread, expired, skipped, .. } = outcome.outcomes;
+            let Outcomes { offline, torn, unread, expired, skipped, given_up, .. } = outcome.outcomes;
             if (name.is_time() || name == OutcomeName::Lag)
-                && ([offline, unread, expired, skipped].iter().any(|count| *count > Some(0)) || torn.is_some())
+                && ([offline, unread, expired, skipped, given_up].iter().any(|count| *count > Some(0))
+                    || torn.is_some())
             {
                 continue;
             }

@@ -67,7 +67,7 @@ impl PlainFile {
         let Self { draws, is_careful } = self;
         let seed = draws.seed;
         let mut kinds = vec![if draws.chance("transact", 0, 35) { "transact" } else { "produce" }];
-        let readers = [("group", 70), ("consume", 25), ("pipeline", 15)];
+        let readers = [("group", 70), ("consume", 25), ("pipeline", 15), ("share", 20)];
         kinds.extend(
             readers.into_iter().filter(|(kind, percent)| draws.chance(kind, 1, *percent)).map(|(kind, _)| kind),
         );
@@ -75,6 +75,8 @@ impl PlainFile {
             if *is_careful { (3, 2) } else { *draws.pick("replicas", 0, &[(3, 2), (3, 1), (3, 1), (2, 1), (1, 1)]) };
         let (timeline, end_s) = self.timeline(&kinds, replicas);
         let common = "log.retention.check.interval.ms = 5000, offsets.topic.num.partitions = 3";
+        let common =
+            &[common, "share.coordinator.state.topic.num.partitions = 3"][..=usize::from(kinds.contains(&"share"))];
         let racks = match draws.chance("racks", 0, 25) {
             true => {
                 format!("racks = ['a', 'b', 'c']\nrack_delay = '{}ms'\n", draws.log_between("rack-delay", 0, 1, 100))
@@ -88,7 +90,7 @@ impl PlainFile {
             seed as i64 & i64::MAX,
             draws.pick("defaults", 0, &["gregor", "kafka"]),
             draws.chance("combined", 0, 60),
-            self.properties("cluster", &[common]),
+            self.properties("cluster", common),
         );
         let min_isr = format!("min.insync.replicas = {min_isr}");
         let (partitions, properties) = (draws.between("partitions", 0, 1, 3), self.properties("topic", &[&min_isr]));
@@ -121,13 +123,16 @@ impl PlainFile {
                 text += &format!("record_bytes = {}\n", draws.log_between("record-bytes", 0, 1_000, 30_000));
             }
         }
-        if matches!(kind, "group" | "consume") && draws.chance(kind, 2, 25) {
+        if matches!(kind, "group" | "consume" | "share") && draws.chance(kind, 2, 25) {
             // A careful consumer keeps up with the highest rate.
             let most_ms = if self.is_careful { 50 } else { 500 };
             text += &format!("processing_time = '{}ms'\n", draws.log_between("processing-time", 0, 5, most_ms));
         }
         text + &match kind {
-            "group" => format!("clients = {}\n", draws.between("members", 0, 1, 2)),
+            "share" if !self.is_careful && draws.chance("poison", 0, 60) => {
+                format!("poison = [5]\non_poison = '{}'\n", draws.pick("on-poison", 0, &["release", "reject", "crash"]))
+            }
+            "group" | "share" => format!("clients = {}\n", draws.between("members", 0, 1, 2)),
             "transact" => format!("transactions = {{ protocol = '{protocol}' }}\n"),
             "pipeline" => format!("transactions = {{ protocol = '{protocol}', topics = ['invoices'] }}\n"),
             _ => String::new(),
@@ -164,6 +169,7 @@ impl PlainFile {
                     };
                     let node = match node {
                         "follower of orders-0" if replicas == 1 => "1".to_owned(),
+                        "2" if kinds.contains(&"share") => "'share coordinator of orders-0'".to_owned(),
                         "2" if kinds.contains(&"group") => "'group coordinator'".to_owned(),
                         "[1, 2]" => node.to_owned(),
                         _ => format!("'{node}'"),

@@ -159,7 +159,18 @@ fn fewer_clients(base: &Scenario) -> Vec<Scenario> {
     for (at, workload) in base.workloads.iter().enumerate() {
         with(at, &|workload| workload.clients = 1);
         with(at, &|workload| workload.record_bytes = None);
-        with(at, &|workload| workload.processing_time = TimeSpan::default());
+        with(at, &|workload| (workload.processing_time, workload.renews) = Default::default());
+        with(at, &|workload| (workload.poison, workload.on_poison) = Default::default());
+        let half = workload.poison.len() / 2;
+        with(at, &|workload| workload.poison.truncate(half.max(1)));
+        with(at, &|workload| drop(workload.poison.drain(..half)));
+        if base.stress && workload.kind == WorkloadKind::Share {
+            with(at, &|workload| workload.churn = false);
+            with(at, &|workload| workload.renews = false);
+            for key in workload.group_properties.keys() {
+                with(at, &|workload| drop(workload.group_properties.remove(key)));
+            }
+        }
         if matches!(workload.kind, WorkloadKind::Produce | WorkloadKind::Transact) {
             match workload.records {
                 None => RECORDS.iter().for_each(|most| with(at, &|workload| workload.records = Some(*most))),

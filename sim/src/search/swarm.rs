@@ -18,6 +18,7 @@ mod draws;
 mod features;
 mod given;
 mod senders;
+mod shares;
 mod timeline;
 mod transactions;
 mod variation;
@@ -46,12 +47,16 @@ enum Focus {
     Quorum,
     Groups,
     Transactions,
+    Shares,
 }
 
 impl Focus {
     fn of(scenario: &Scenario) -> Self {
         use Focus::*;
         let draws = KeyedRng { seed: scenario.seeds_or_default()[0] };
+        if draws.chance("focus-on-shares", 0, 16) {
+            return Shares;
+        }
         draws.weighted("focus", &[(6, Replication), (6, Storage), (3, Quorum), (6, Groups), (4, Transactions)])
     }
 }

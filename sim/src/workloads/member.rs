@@ -95,6 +95,8 @@ struct FormingGroup {
     members: SortedMap<u32, (i32, usize)>,
     /// The partitions for which no member has committed yet.
     uncommitted: SortedSet<PartitionName>,
+    /// The processes of a share group that have an assignment.
+    sharing: SortedSet<u32>,
 }
 
 /// The group's progress, shared by all of its members.
@@ -102,7 +104,7 @@ pub(super) type SharedProgress = Arc<GroupProgress>;
 
 /// Returns whether the workload's clients are group members that stay.
 pub(super) fn is_steady(workload: &Workload) -> bool {
-    workload.kind == WorkloadKind::Group && !workload.churn
+    matches!(workload.kind, WorkloadKind::Group | WorkloadKind::Share) && !workload.churn
 }
 
 /// Returns the progress of a workload's group, which has not read anything yet.
@@ -112,7 +114,13 @@ pub(super) fn new_progress(scenario: &Scenario, workload: &Workload, cluster: Cl
     let size = scenario.clients().filter(is_member).count();
     let count = scenario.topic(&topic).map_or(0, |topic| topic.partitions);
     let uncommitted = (0..count).map(|index| PartitionName::new(&topic, PartitionIndex(index))).collect();
-    let forming = FormingGroup { size, partitions: count as usize, members: SortedMap::new(), uncommitted };
+    let forming = FormingGroup {
+        size,
+        partitions: count as usize,
+        members: SortedMap::new(),
+        uncommitted,
+        sharing: SortedSet::new(),
+    };
     let (read, forming) =
         (Lock::new(LockRank::GroupProgress, SortedMap::new()), Lock::new(LockRank::GroupProgress, forming));
     Arc::new(GroupProgress { read, forming, topic, cluster })
@@ -121,12 +129,22 @@ pub(super) fn new_progress(scenario: &Scenario, workload: &Workload, cluster: Cl
 impl GroupProgress {
     /// Returns whether all steady members are in one generation, in which they own every partition and have committed an
     /// offset for it. Under KIP-848, partitions still move for some heartbeats after the last member has joined.
+    /// The members of a share group need only an assignment.
     pub(super) fn is_ready(&self) -> bool {
-        let FormingGroup { size, partitions, members, uncommitted } = &*self.forming.lock();
+        let FormingGroup { size, partitions, members, uncommitted, sharing } = &*self.forming.lock();
         let generations: SortedSet<i32> = members.values().map(|(generation, _)| *generation).collect();
         let owned: usize = members.values().map(|(_, owned)| owned).sum();
         let is_stable = generations.len() == 1 && generations.first() > Some(&0) && owned == *partitions;
-        members.len() == *size && is_stable && uncommitted.is_empty()
+        sharing.len() == *size || members.len() == *size && is_stable && uncommitted.is_empty()
+    }
+
+    pub(super) fn share_member_assigned(&self, process: u32) {
+        self.forming.lock().sharing.insert(process);
+    }
+
+    /// Returns a client with the login of the members, whose requests no invariant takes for theirs.
+    pub(super) fn new_client(&self) -> Cluster {
+        Cluster::new(self.cluster.clone())
     }
 
     /// Returns the current partitions of the group's topics. It uses a separate client, because the members must
@@ -134,7 +152,7 @@ impl GroupProgress {
     async fn partitions(&self) -> Vec<NamedPartition> {
         let mut topics: SortedSet<Arc<str>> = self.read.lock().keys().map(|at| at.topic.clone()).collect();
         topics.insert(self.topic.as_str().into());
-        let cluster = Cluster::new(self.cluster.clone());
+        let cluster = self.new_client();
         let mut all = Vec::new();
         for topic in topics {
             let found = cluster.topic(&topic, API_TIMEOUT / 5).await;

@@ -43,7 +43,7 @@ impl RecordProcessor {
         let mut done_at = time::now();
         for (index, record) in records.iter().enumerate() {
             if !self.processing_time.is_zero() {
-                done_at = (done_at + TIMER_SLACK).max(time::now()) + self.processing_time - TIMER_SLACK;
+                done_at = self.next_done_at(done_at);
                 if !self.work_until(done_at).await {
                     for left in records[index..].iter().rev() {
                         consumer.seek(&left.offset_to_commit().0, left.offset);
@@ -55,8 +55,13 @@ impl RecordProcessor {
         }
     }
 
+    /// Returns when the next record is done, if the previous one was due at `done_at`.
+    pub(super) fn next_done_at(&self, done_at: Instant) -> Instant {
+        (done_at + TIMER_SLACK).max(time::now()) + self.processing_time - TIMER_SLACK
+    }
+
     /// Returns `false` if the time to catch up ends first.
-    async fn work_until(&self, done_at: Instant) -> bool {
+    pub(super) async fn work_until(&self, done_at: Instant) -> bool {
         let given_up = async {
             self.stopping.requested().await;
             time::sleep_until(self.gives_up_at()).await;

@@ -1,11 +1,13 @@
-//! Creates a scenario's topics and ACLs before its clients start.
+//! Creates a scenario's topics, ACLs and share groups before its clients start.
 
 use super::*;
+use client::admin::ConfigResource;
+use protocol::ids::Offset;
 
 /// Why a scenario could not start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SetupError {
-    /// The cluster rejects a topic of the scenario.
+    /// The cluster rejects a topic or a group of the scenario.
     Rejected(String),
     /// The cluster did not become ready.
     TimedOut(&'static str),
@@ -17,7 +19,7 @@ pub enum SetupError {
 /// Fails if a topic is rejected, or the topics are not healthy by `deadline`.
 pub async fn prepare(world: &mut SimCluster, scenario: &Scenario, deadline: u64) -> Result<(), SetupError> {
     let wanted = scenario.clone();
-    let created = run_client(world, |cluster| async move { create_topics(cluster, &wanted).await });
+    let created = one_off::run_client(world, |cluster| async move { create_topics(cluster, &wanted).await });
     runtime::select! {
         // A client that panicked has already failed the run.
         result = created => result.unwrap_or(Ok(())).map_err(SetupError::Rejected)?,
@@ -68,10 +70,10 @@ pub(super) fn resolved(scenario: &Scenario, topic: &TopicSpec) -> TopicSpec {
     TopicSpec { replicas: Some(scenario.replicas(topic)), ..topic.clone() }
 }
 
-/// Creates the scenario's topics and the application's ACLs, retrying until the cluster is up.
+/// Creates the scenario's topics, its share groups and the application's ACLs, retrying until the cluster is up.
 ///
 /// # Errors
-/// The cluster rejects the name or a config of a topic.
+/// The cluster rejects the name or a config of a topic, or a config of a group.
 pub async fn create_topics(cluster: Cluster, scenario: &Scenario) -> Result<(), String> {
     let admin = Admin::new(cluster, ADMIN_TIMEOUT);
     // The brokers that are up first would lead all partitions, and with few replicas also be the only ones to store
@@ -88,7 +90,34 @@ pub async fn create_topics(cluster: Cluster, scenario: &Scenario) -> Result<(), 
     while scenario.cluster.secured && admin.create_acls(&application_acls(scenario)).await.is_err() {
         time::sleep(Duration::from_millis(200)).await;
     }
+    for workload in scenario.share_workloads() {
+        create_share_group(&admin, scenario, workload).await?;
+    }
     Ok(())
+}
+
+/// Sets the configs of a share group. A steady one also gets start offset 0, as if it had been running for a while.
+async fn create_share_group(admin: &Admin, scenario: &Scenario, workload: &Workload) -> Result<(), String> {
+    let (group, topic) = (workload.group(), scenario.topic(&workload.topic).expect("the scenario was validated"));
+    let configs = Vec::from_iter(workload.group_properties.iter().map(|(key, value)| (key.clone(), value.clone())));
+    let start = |index| (PartitionName::new(&topic.name, PartitionIndex(index)), Offset::ZERO);
+    let offsets: SortedMap<_, _> = (0..topic.partitions).map(start).collect();
+    loop {
+        let mut result = operations::set(admin, ConfigResource::Group(group.clone()), &configs).await;
+        if result.is_ok() && !workload.churn {
+            result = operations::first_error(admin.alter_share_group_offsets(&group, &offsets).await);
+        }
+        match result.map_err(|error| (error.code(), error)) {
+            Ok(()) => return Ok(()),
+            Err((
+                Some(ErrorCode::InvalidConfig | ErrorCode::InvalidRequest | ErrorCode::UnsupportedVersion),
+                error,
+            )) => {
+                return Err(format!("the cluster rejects the share group {group}: {error}"));
+            }
+            Err(_) => time::sleep(Duration::from_millis(200)).await,
+        }
+    }
 }
 
 /// Returns the ACLs that allow producers and consumers everything on the scenario's topics.

@@ -3,7 +3,12 @@
 use super::SimCluster;
 use crate::{event::FIRST_CLIENT, ledger::MessageCount};
 use client::PartitionName;
-use protocol::ids::{BrokerId, TopicPartition};
+use protocol::{
+    coordinator::partition_for,
+    ids::{BrokerId, TopicPartition},
+    share::SharePartitionKey,
+    topic_name::SHARE_STATE_TOPIC,
+};
 use scenario::{ClusterView, NodeSelector, PartitionView, condition::Measure};
 
 impl SimCluster {
@@ -25,10 +30,17 @@ impl SimCluster {
         });
         let group = self.external.as_ref().map_or_else(|| self.first_group.clone(), |service| service.group());
         let of_group = state(group.as_deref().and_then(|group| ledger.offsets_partition(group)));
+        let of_share_partition = selector.partition().and_then(|name| {
+            let group_id = self.share_groups.get(&*name.topic).or(group.as_ref())?.clone();
+            let key = SharePartitionKey { group_id, tp: ledger.resolve_name(name)? }.to_string();
+            let topic = ledger.image.topic_by_name(SHARE_STATE_TOPIC)?;
+            Some(TopicPartition { topic_id: topic.id, partition: partition_for(&key, topic.partition_count()) })
+        });
         let view = ClusterView {
             partition,
             active_controller: shared.timeline.active_controller(),
             group_coordinator: of_group.and_then(|state| state.leader).map(|id| id.0),
+            share_coordinator: state(of_share_partition).and_then(|state| state.leader).map(|id| id.0),
             transaction_coordinator: ledger.transactions.last_writer.map(|id| id.0),
         };
         selector.resolve(&self.cluster, &view)

@@ -87,6 +87,8 @@ impl RunObservers {
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Member(event)
         } else if let Some(event) = any.downcast_ref() {
+            AnyEvent::ShareClient(event)
+        } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Transaction(event)
         } else if let Some(event) = any.downcast_ref() {
             if self.standalone == Some(broker) {

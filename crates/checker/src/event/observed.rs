@@ -1,6 +1,6 @@
 //! Pure. An event with its time and node, in the form that invariants and the timeline receive.
 
-use crate::event::{ClientEvent, ClusterEvent, Exchange, MemberEvent, TenantEvent, TransactionEvent};
+use crate::event::{ClientEvent, ClusterEvent, Exchange, MemberEvent, ShareClientEvent, TenantEvent, TransactionEvent};
 use broker_event::{ReplicaEvent, TransactionEvent as CoordinatorEvent};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -21,6 +21,8 @@ pub enum AnyEvent<'a> {
     Client(&'a ClientEvent),
     /// An action of a group member, or a response that it received.
     Member(&'a MemberEvent),
+    /// An action of a share group's member or operator, or its result. It counts as a member's event.
+    ShareClient(&'a ShareClientEvent),
     /// An operation of a transactional client, or its result.
     Transaction(&'a TransactionEvent),
     /// A request of a tenant, or its result.
@@ -143,7 +145,7 @@ impl AnyEvent<'_> {
             Self::Replica(_) | Self::Coordinator(_) => EventKind::Replica,
             Self::Controller(_) => EventKind::Controller,
             Self::Client(_) => EventKind::Client,
-            Self::Member(_) => EventKind::Member,
+            Self::Member(_) | Self::ShareClient(_) => EventKind::Member,
             Self::Transaction(_) => EventKind::Transaction,
             Self::Tenant(_) => EventKind::Tenant,
             Self::Exchange(_) => EventKind::Exchange,

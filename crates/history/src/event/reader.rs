@@ -9,7 +9,7 @@ use std::fmt;
 /// An application that must process every record of its topics.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Application {
-    /// A consumer group or a pipeline, by its `group.id`.
+    /// A consumer group, a share group or a pipeline, by its `group.id`.
     Group(String),
     /// A consumer without a group, by the reader id of its first process.
     Standalone(u32),
@@ -45,7 +45,8 @@ pub enum ReaderAction {
         /// Whether it reads from the beginning of a partition for which it has no position.
         starts_at_beginning: bool,
     },
-    /// A consumer has these positions when it stops polling at the end of the run.
+    /// A consumer has these positions when it stops polling at the end of the run. A share group has finished all
+    /// records below them.
     Reached(SortedMap<PartitionName, Offset>),
     /// A process has exited at the end of the run, after it had time to catch up.
     Finished,

@@ -28,8 +28,10 @@ pub enum Fate {
     Processed,
     /// A service got the record, and has no output for it, as without faults.
     Filtered,
-    /// A service wrote the record to a dead-letter topic instead of its usual output.
+    /// A service wrote the record to a dead-letter topic instead of its usual output, or a share group did.
     DeadLettered,
+    /// A share group received the record, and finished it without processing it or writing a dead letter.
+    GivenUp,
     /// The reader passed the record while it was in the log.
     Skipped,
     /// The record was deleted before the reader got it. That includes a tombstone for a value that it has processed.

@@ -9,7 +9,8 @@ use super::{
 };
 use crate::event::{
     Application, ClientEvent, CommitValue, MemberAction, MemberEvent, NamedPartition, PartitionName, ReaderAction,
-    ReaderEvent, RecordKey, RecordTag, TransactionAction, TransactionEvent, TransactionName,
+    ReaderEvent, RecordKey, RecordTag, ShareAction, ShareClientEvent, TransactionAction, TransactionEvent,
+    TransactionName,
 };
 use collections::{SortedMap, SortedSet};
 use protocol::ids::Offset;
@@ -110,6 +111,8 @@ pub struct OutcomeMeter {
     last_send_at: u64,
     last_event_at: u64,
     readers: Readers,
+    /// The share group and the record of each redelivery.
+    redeliveries: Vec<(Application, RecordTag)>,
     log: SortedMap<PartitionName, FinalPartition>,
 }
 
@@ -124,6 +127,8 @@ impl OutcomeMeter {
             self.observe_transaction(at, event);
         } else if let Some(event) = event.downcast_ref() {
             self.observe_reader(at, event);
+        } else if let Some(event) = event.downcast_ref() {
+            self.observe_share(at, event);
         }
     }
 
@@ -251,6 +256,31 @@ impl OutcomeMeter {
         }
     }
 
+    fn observe_share(&mut self, at: u64, ShareClientEvent { group, action, .. }: &ShareClientEvent) {
+        let application = Application::Group(group.to_string());
+        let Some((reads, tp)) = self.readers.applications.get_mut(&application).zip(action.partition()) else { return };
+        let reads = reads.of(&tp);
+        match (action, action.delivery().and_then(|delivery| self.records.get_mut(&delivery.tag?))) {
+            (ShareAction::Delivered(delivery), Some(record)) => {
+                self.polled += 1;
+                record.polled_offset = Some(delivery.offset);
+                self.log.entry(tp).or_default().earlier_polls.insert(delivery.offset, record.tag);
+                if let Some(name) = record.transaction.filter(|_| delivery.is_read_committed) {
+                    record.was_read_early.get_or_insert(self.transactions[&name].result.is_none());
+                }
+                if !reads.share.delivered.insert((record.tag, delivery.offset)) || delivery.delivery_count > 1 {
+                    self.redeliveries.push((application, record.tag));
+                }
+            }
+            (ShareAction::Processed(delivery), Some(record)) => {
+                self.readers.reprocessed += u64::from(reads.process_in_any_order(at, delivery.offset, record.tag));
+            }
+            (ShareAction::Failed(_), Some(record)) => _ = reads.share.failed.insert(record.tag),
+            (ShareAction::DeadLetterRead(_, offset, tag), _) => _ = reads.share.dead_letters.insert((*offset, *tag)),
+            _ => {}
+        }
+    }
+
     fn current_mut(&mut self, client: u32) -> Option<&mut MeasuredTransaction> {
         self.transactions.get_mut(self.current.get(&client)?)
     }
@@ -322,12 +352,16 @@ impl OutcomeMeter {
             acknowledged: Some(self.sends.count(Fate::Acknowledged)),
             failed: Some(self.sends.count(Fate::Failed) + self.sends.count(Fate::WithoutResult)),
             write_outage_ms: Some(Outage::millis(write_outage.as_ref())),
+            redelivered: Some(0),
             reprocessed: Some(readers.reprocessed),
             ..Outcomes::default()
         };
         let consumed_at = readers.consumed_at();
         let mut all =
             Measurements { outcomes, write_outage, acknowledged_at, consumed_at, delays, ..Measurements::default() };
+        for (group, tag) in &self.redeliveries {
+            all.count(OutcomeName::Redelivered, self.records.get(tag), Some(group));
+        }
         let Some(final_log) = final_log else { return all };
         let counted = OutcomeName::ALL.into_iter().filter(|name| name.is_harm() && *name != OutcomeName::Offline);
         counted.for_each(|name| all.outcomes.set(name, Some(0)));
@@ -405,6 +439,10 @@ impl OutcomeMeter {
                     match fate {
                         Some(Fate::Skipped) => all.count(OutcomeName::Skipped, Some(record), Some(application)),
                         Some(Fate::Expired) => all.count(OutcomeName::Expired, Some(record), Some(application)),
+                        Some(Fate::GivenUp) => all.count(OutcomeName::GivenUp, Some(record), Some(application)),
+                        Some(Fate::DeadLettered) => {
+                            all.count(OutcomeName::DeadLettered, Some(record), Some(application))
+                        }
                         Some(Fate::Unread) => all.count(OutcomeName::Unread, Some(record), Some(application)),
                         _ => {}
                     }

@@ -1,6 +1,6 @@
 //! Pure. The fate of each record for each application that reads its topic, and the read outages.
 
-use super::{Fate, MeasuredRecord, Outage, rebalances::GroupRebalances};
+use super::{Fate, MeasuredRecord, Outage, rebalances::GroupRebalances, shares::ShareDeliveries};
 use crate::event::{Application, PartitionName, ReaderAction, RecordTag};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::Offset;
@@ -12,6 +12,7 @@ pub(super) struct PartitionProgress {
     pub first_polls: Vec<(u64, RecordTag)>,
     /// When it first processed each record.
     pub processed: SortedMap<RecordTag, u64>,
+    pub share: ShareDeliveries,
     copies: SortedSet<(Offset, RecordTag)>,
     /// The first position, and each higher one that the application has polled or committed, with its time.
     positions: Vec<(u64, Offset)>,
@@ -31,6 +32,11 @@ impl PartitionProgress {
     pub fn process(&mut self, at: u64, offset: Offset, tag: RecordTag) -> bool {
         self.reached(at, offset);
         self.reached(at, offset.plus(1));
+        self.process_in_any_order(at, offset, tag)
+    }
+
+    /// Like [`Self::process`], for a share group, which does not pass the records before this one.
+    pub fn process_in_any_order(&mut self, at: u64, offset: Offset, tag: RecordTag) -> bool {
         if !self.processed.contains_key(&tag) {
             self.processed.insert(tag, at);
             self.first_polls.push((at, tag));
@@ -126,8 +132,10 @@ impl ApplicationReads {
         let is_before_start = Some(record.sent_at) < joined_at
             && reads.positions.first().is_some_and(|(_, first)| record.known_offset() < Some(*first));
         match in_log {
+            _ if reads.share.is_dead_lettered(record, in_log) => Some(Fate::DeadLettered),
             _ if reads.processed.contains_key(&record.tag) => Some(Fate::Processed),
             Fate::Lost => Some(Fate::Lost),
+            _ if passed_at.is_some() && reads.share.is_given_up(record, in_log) => Some(Fate::GivenUp),
             _ if is_before_start => Some(Fate::BeforeStart),
             _ if passed_at.is_none() && self.has_departed && !self.has_finished => Some(Fate::ReaderGone),
             Fate::Compacted if reads.needs(record, records) => Some(Fate::Expired),

@@ -1,11 +1,11 @@
 use super::*;
 use crate::event::{
-    Application, ClientEvent, NamedPartition, ReaderAction, ReaderEvent, RecordKey, RecordTag, TransactionAction,
-    TransactionEvent,
+    Application, ClientEvent, NamedPartition, ReaderAction, ReaderEvent, RecordKey, RecordTag, ShareAction,
+    ShareClientEvent, ShareDelivery, TransactionAction, TransactionEvent,
 };
 use client::UnansweredRequests;
 use protocol::{
-    ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId},
+    ids::{BrokerId, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
 use std::any::Any;
@@ -359,4 +359,25 @@ fn copy_that_a_consumer_received_is_a_duplicate_even_after_its_deletion() {
 fn read_outage_includes_the_wait_for_records_that_expire() {
     let history = History::deleting().start(2, true).write(&[None]).send(9_000, 1, None).acknowledge(9_000, 1);
     assert_eq!(history.reads(9_000, &[1]).finished().ends_with(1, &[1]).read_outage_ms, Some(9_000));
+}
+
+#[test]
+fn share_group_has_a_harm_for_each_record_that_it_has_not_processed() {
+    use ShareAction::{DeadLetterRead, Delivered, Failed, Processed};
+    let of = |number: u64, delivery_count| {
+        let (offset, tag) = (Offset(number as i64), Some(tag(number)));
+        ShareDelivery { from: orders(), offset, tag, delivery_count, broker: BrokerId(1), is_read_committed: false }
+    };
+    let group = |action| ReaderEvent { application: Application::Group("g".into()), action };
+    let started = ReaderAction::Started { process: 2, topic: "orders".into(), starts_at_beginning: true };
+    let mut history = History::default().at(0, &group(started)).write(&[None; 6]);
+    // Record 0 is poison, 1 is given up beside it, 3 never arrives, and the processed 5 does not pass 4.
+    let deliveries = [of(0, 1), of(1, 1), of(0, 2), of(2, 2), of(4, 1), of(5, 1)].map(Delivered);
+    let results = [Failed(of(0, 2)), Processed(of(5, 1)), DeadLetterRead(orders().name(), Offset(2), None)];
+    for action in deliveries.into_iter().chain(results) {
+        history = history.at(9, &ShareClientEvent { group: "g".into(), member_id: "m".into(), action });
+    }
+    let history = history.at(10, &group(ReaderAction::Reached([(orders().name(), Offset(4))].into())));
+    let all = history.at(10, &group(ReaderAction::Finished)).ends_with(0, &[0, 1, 2, 3, 4, 5]);
+    assert_eq!([all.given_up, all.dead_lettered, all.skipped, all.unread, all.redelivered], [2, 1, 1, 1, 2].map(Some));
 }

@@ -93,6 +93,24 @@ impl Scenario {
                 self.topics.iter().map(|topic| self.replicas(topic).to_string()).collect()
             }
             ("server", name) if name.starts_with("transaction.") && !self.has_transactions() => Vec::new(),
+            ("server", name) if name.starts_with("share.") && !self.has_share_groups() => Vec::new(),
+            ("group", name) => {
+                let inherited = match keys::find(ConfigScope::Broker, key) {
+                    Some(_) => server.text(key).unwrap_or_default(),
+                    None => "",
+                };
+                self.share_workloads()
+                    .map(|it| self.group_config(&it.group(), name).unwrap_or(inherited).into())
+                    .collect()
+            }
+            ("consumer", "renews") => {
+                self.share_workloads().filter(|it| it.is_slow()).map(|it| it.renews.to_string()).collect()
+            }
+            ("consumer", "on_poison") => self
+                .share_workloads()
+                .filter(|it| !it.poison.is_empty())
+                .map(|it| format!("{:?}", it.on_poison))
+                .collect(),
             ("server", name) => Vec::from_iter(server.text(name).map(str::to_owned)),
             (role @ ("producer" | "consumer"), name) => {
                 let has_role = |load: &&Workload| match role {

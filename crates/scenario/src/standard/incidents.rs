@@ -40,6 +40,10 @@ pub fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Scenario,
     let [Variant { name: Some(harm), .. }, Variant { name: Some(cure), scenario }] = &file.variants[..] else {
         return None;
     };
+    // No properties file says whether its user has a share group, or how that is configured.
+    if scenario.has_share_groups() {
+        return None;
+    }
     let ((key, harm), (_, cure)) = (harm.split_once('=')?, cure.split_once('=')?);
     let side = magnitude(harm).zip(magnitude(cure)).map_or("", |(harm, cure)| if harm < cure { ">" } else { "<" });
     let (mut scenario, mut assumed) = (scenario.clone(), SortedSet::new());

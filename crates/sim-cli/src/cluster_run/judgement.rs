@@ -2,7 +2,7 @@
 
 use super::phases::PlayedRun;
 use history::{
-    event::ReaderEvent,
+    event::{ReaderEvent, ShareClientEvent},
     outcomes::{FinalLog, Measurements, OutcomeMeter},
 };
 use protocol::ids::BrokerId;
@@ -37,7 +37,13 @@ impl HistoryRecorder {
         let events = Arc::new(Lock::new(LockRank::ClientHistory, Vec::new()));
         let recorded = events.clone();
         observe::subscribe_process(Box::new(move |envelope, event| {
-            let types = [copy::<ClientEvent>, copy::<MemberEvent>, copy::<TransactionEvent>, copy::<ReaderEvent>];
+            let types = [
+                copy::<ClientEvent>,
+                copy::<MemberEvent>,
+                copy::<TransactionEvent>,
+                copy::<ReaderEvent>,
+                copy::<ShareClientEvent>,
+            ];
             if let Some(event) = types.iter().find_map(|copy| copy(event)) {
                 recorded.lock().push((envelope.at, event));
             }

@@ -48,6 +48,7 @@ pub fn watch(scenario: &Scenario, supervisor: &Supervisor) -> Result<PlayerSetup
     Ok(PlayerSetup {
         proxy: Some(supervisor.proxy()?.clone()),
         group: scenario.first_group(),
+        share_groups: scenario.share_groups_by_topic(),
         operator: Some(Arc::new(operator)),
         ..PlayerSetup::watch(supervisor.cluster())?
     })

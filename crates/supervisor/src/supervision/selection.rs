@@ -1,9 +1,11 @@
 //! Resolves the selectors of scenarios on a running cluster.
 
 use super::{Supervisor, clients::OPERATION_TIMEOUT};
+use crate::monitor::ObservedCluster;
 use crate::{NodeState, SupervisorError, wait_until};
 use client::admin::TransactionFilter;
 use collections::SortedSet;
+use protocol::messages::MetadataRequest;
 use scenario::{ClusterView, NodeSelector};
 use serde::Deserialize;
 use std::time::Duration;
@@ -15,7 +17,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SelectorContext {
-    /// For `group coordinator`.
+    /// For `group coordinator` and `share coordinator`.
     pub group: Option<String>,
     /// For `transaction coordinator`.
     pub transactional_id: Option<String>,
@@ -35,6 +37,7 @@ impl Supervisor {
                 | NodeSelector::Follower(_)
                 | NodeSelector::GroupCoordinator
                 | NodeSelector::TransactionCoordinator
+                | NodeSelector::ShareCoordinator(_)
         );
         // The metadata names a node for a moment after its death.
         let attempt = || async {
@@ -43,6 +46,13 @@ impl Supervisor {
             Ok(if is_stale { Err(format!("node {} is down, and has no successor", ids[0])) } else { Ok(ids) })
         };
         wait_until(ELECTION_TIMEOUT, attempt).await
+    }
+
+    async fn group_of(&self, context: &SelectorContext) -> Result<String, SupervisorError> {
+        match &context.group {
+            Some(name) => Ok(name.clone()),
+            None => only("group", self.group_names().await?),
+        }
     }
 
     async fn resolve(&self, selector: &NodeSelector, context: &SelectorContext) -> Result<Vec<i32>, SupervisorError> {
@@ -67,11 +77,17 @@ impl Supervisor {
                 view.active_controller = Some(wait_until(ELECTION_TIMEOUT, active).await?);
             }
             NodeSelector::GroupCoordinator => {
-                let name = match &context.group {
-                    Some(name) => name.clone(),
-                    None => only("group", self.group_names().await?)?,
-                };
-                view.group_coordinator = Some(self.describe_group(&name).await?.coordinator.0);
+                view.group_coordinator = Some(self.describe_group(&self.group_of(context).await?).await?.coordinator.0);
+            }
+            NodeSelector::ShareCoordinator(tp) => {
+                let (group, mut observed) = (self.group_of(context).await?, ObservedCluster::default());
+                self.describe_group(&group).await?;
+                for broker in self.connected_brokers() {
+                    if let Ok(response) = self.call(broker, &MetadataRequest::default().with_topics(None)).await {
+                        observed.record_metadata(broker, runtime::time::now(), &response);
+                    }
+                }
+                view.share_coordinator = observed.share_coordinator(&group, tp);
             }
             NodeSelector::TransactionCoordinator => {
                 let id = match &context.transactional_id {

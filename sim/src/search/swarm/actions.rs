@@ -49,6 +49,9 @@ pub enum OperationKind {
     DeleteRecords,
     Unregister,
     Finalize,
+    ResetShareGroup,
+    DeleteShareGroup,
+    SetShareConfig,
 }
 
 /// Returns the few actions that suit a scenario.
@@ -128,7 +131,9 @@ fn is_in_focus(name: &str, focus: Focus) -> bool {
         }
         Focus::Storage => is_of_storage && target != TargetKind::Controller,
         Focus::Quorum => matches!(target, TargetKind::Controller | TargetKind::Cluster),
-        Focus::Groups | Focus::Transactions => matches!(target, TargetKind::Client | TargetKind::Messages),
+        Focus::Groups | Focus::Transactions | Focus::Shares => {
+            matches!(target, TargetKind::Client | TargetKind::Messages)
+        }
     }
 }
 
@@ -150,6 +155,9 @@ fn operation_weights(scenario: &Scenario) -> Vec<(u64, OperationKind)> {
         // A broker that is unregistered leaves the ELR, as if it had lost its disk.
         (Unregister, 3, may_lose_data),
         (Finalize, 60, [VERSION_LIMIT, INITIAL_VERSION].iter().any(|key| cluster.properties.contains_key(*key))),
+        (ResetShareGroup, 10, scenario.has_share_groups()),
+        (DeleteShareGroup, 8, scenario.has_share_groups()),
+        (SetShareConfig, 4, scenario.has_share_groups()),
     ];
     all.into_iter().map(|(kind, weight, is_possible)| (weight * u64::from(is_possible), kind)).collect()
 }
@@ -169,6 +177,9 @@ impl OperationKind {
         let brokers = draws.shuffled("brokers", (1..=scenario.cluster.brokers).map(BrokerId));
         let set = |key: &str, value: String| AdminOperation::Set(topic.name.clone(), vec![(key.into(), value)]);
         let is_rare = draws.chance("rare-form", 0, 25);
+        let written = records_per_s(scenario) * at_ms / 1_000 / topic.partitions as u64;
+        let offset = Offset(draws.between("to", 0, 0, written) as i64);
+        let share_group = || draws.pick("group", 0, &Vec::from_iter(scenario.share_workloads())).group();
         match self {
             Self::Reassign if is_rare => AdminOperation::Cancel(tp),
             Self::Reassign => {
@@ -186,10 +197,12 @@ impl OperationKind {
             Self::SetMinIsr => set("min.insync.replicas", draws.between("to", 0, 1, replicas).to_string()),
             Self::SetCleanupPolicy => set("cleanup.policy", if is_rare { "compact" } else { "delete" }.into()),
             Self::SetConfig => configs::change(draws, scenario),
-            Self::DeleteRecords => {
-                let written = records_per_s(scenario) * at_ms / 1_000 / topic.partitions as u64;
-                AdminOperation::Delete(tp, (!is_rare).then(|| Offset(draws.between("to", 0, 0, written) as i64)))
+            Self::DeleteRecords => AdminOperation::Delete(tp, (!is_rare).then_some(offset)),
+            Self::ResetShareGroup => AdminOperation::ResetShareGroup(share_group(), tp, offset),
+            Self::DeleteShareGroup => {
+                AdminOperation::DeleteShareGroup(share_group(), draws.chance("offsets", 0, 50).then_some(name))
             }
+            Self::SetShareConfig => configs::change_share_group(draws, share_group()),
             Self::Unregister => AdminOperation::Unregister(brokers[0]),
             Self::Finalize if scenario.cluster.properties.contains_key(VERSION_LIMIT) => {
                 AdminOperation::Finalize(METADATA_VERSION.into(), METADATA_VERSION_RANGE.max)

@@ -17,7 +17,7 @@ use metadata::config::{
 };
 use protocol::ids::BrokerId;
 use scenario::{AdminOperation, ClusterSpec, Defaults, PropertyMap, Scenario, Workload, WorkloadKind};
-use table::{CLIENT, GROUP, GROUP_LIMITS, ORDER, SERVER, TOPIC};
+use table::{CLIENT, GROUP, GROUP_LIMITS, ORDER, SERVER, SHARE_GROUP, TOPIC};
 
 /// The percentage of all keys that a seed sets. With few, it stays close to the configuration that is known to work.
 const DENSITIES: [u64; 5] = [0, 5, 10, 20, 50];
@@ -109,6 +109,12 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     for (nth, workload) in scenario.workloads.iter_mut().enumerate() {
         set_client_properties(draws, workload, &format!("workload {nth}"), percent);
         workload.retain_used_properties();
+        let group = workload.group();
+        for row in
+            SHARE_GROUP.iter().filter(|row| workload.kind == WorkloadKind::Share && row.is_set(draws, &group, 40))
+        {
+            workload.group_properties.entry(row.name.into()).or_insert_with(|| row.value(draws, &group));
+        }
     }
     if scenario.first_group().is_some() {
         GROUP_LIMITS.into_iter().for_each(|(name, value)| scenario.cluster.properties.set(name, value));
@@ -171,4 +177,10 @@ pub fn change(draws: &KeyedRng, scenario: &Scenario) -> AdminOperation {
             AdminOperation::SetBroker((brokers == 2).then_some(id), one_of(server_rows().filter(is_dynamic).collect()))
         }
     }
+}
+
+/// Draws a change of one config of a share group.
+pub fn change_share_group(draws: &KeyedRng, group: String) -> AdminOperation {
+    let row = draws.pick("key", 0, SHARE_GROUP);
+    AdminOperation::SetGroup(group, vec![(row.name.into(), row.value(draws, "change"))])
 }

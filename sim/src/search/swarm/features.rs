@@ -3,7 +3,7 @@
 
 use super::{
     Focus::{self, *},
-    KeyedRng, ORDERS, RECORD_BYTES, millis, transactions,
+    KeyedRng, ORDERS, RECORD_BYTES, millis, shares, transactions,
 };
 use metadata::image::METADATA_VERSION_RANGE;
 use scenario::{
@@ -33,6 +33,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("group", 5, (Groups, 100), |draws, it| group(draws, it, ORDERS)),
     ("recreate", 5, (Groups, 20), recreate),
     ("transactions", 4, (Transactions, 100), transactions::add),
+    ("shares", 6, (Shares, 100), shares::add),
     ("commit", 5, (Groups, 12), commit),
     ("inspect", 12, (Groups, 25), |_, it| add_client(it, Inspect, ORDERS).rate_per_s = 4),
     ("minimal", 12, (Groups, 25), |_, it| add_client(it, Minimal, ORDERS).clients = 2),
@@ -58,7 +59,13 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
 /// Adds the features that the seed draws, and names them in the title.
 pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     for (name, percent, (focus, in_focus), feature) in FEATURES {
-        if draws.chance(name, 0, if Focus::of(scenario) == *focus { *in_focus } else { *percent }) {
+        let percent = match Focus::of(scenario) {
+            own if own == *focus => *in_focus,
+            // A share partition follows all that happens to its log.
+            Shares if matches!(focus, Storage | Transactions) => (3 * percent + in_focus) / 4,
+            _ => *percent,
+        };
+        if draws.chance(name, 0, percent) {
             feature(&draws.fork(name, 1), scenario);
             scenario.title += &format!(", {name}");
         }
@@ -108,7 +115,7 @@ fn lasting_faults(_: &KeyedRng, scenario: &mut Scenario) {
     scenario.cluster.controllers = scenario.cluster.controllers.max(3);
     scenario.cluster.combined &= scenario.cluster.brokers >= 3;
     // With the default, the run would spend 30 seconds on a fetch from a silent broker.
-    let consumers = scenario.workloads.iter_mut().filter(|load| matches!(load.kind, Consume | Group));
+    let consumers = scenario.workloads.iter_mut().filter(|load| matches!(load.kind, Consume | Group | Share));
     consumers.for_each(|load| load.properties.set("request.timeout.ms", 4_000));
 }
 

@@ -83,6 +83,9 @@ fn step(draws: &KeyedRng, given: &Scenario, (nth, name): (u64, &str), (at, durat
         3 if given.first_group().is_some() => Some("group coordinator".into()),
         4 if spec.target != TargetKind::Broker => Some("active controller".into()),
         5 if racks.len() > 1 && FAILOVERS.contains(&name) => Some(format!("rack {}", racks[pick("rack", racks.len())])),
+        6 if given.share_groups_by_topic().contains_key(&topic.name) => {
+            Some(leader.replacen("leader", "share coordinator", 1))
+        }
         _ => Some(nodes[pick("node", nodes.len())].to_string()),
     };
     let step = TimelineStep {

@@ -44,9 +44,9 @@ const BROKERS: &str = "all brokers";
 const CONTROLLER: &str = "active controller";
 
 const PRODUCERS: Sender = ClientsIf(|_, load| load.kind.produces());
-const CONSUMERS: Sender = ClientsIf(|_, load| load.kind.consumes());
-const MEMBERS: Sender = ClientsIf(|_, load| load.kind.joins_group());
-const CLASSIC_MEMBERS: Sender = ClientsIf(|_, load| load.kind.joins_group() && !is_consumer_protocol(load));
+const CONSUMERS: Sender = ClientsIf(|_, load| load.kind.consumes() && load.kind != Share);
+const MEMBERS: Sender = ClientsIf(|_, load| load.kind.joins_consumer_group());
+const CLASSIC_MEMBERS: Sender = ClientsIf(|_, load| load.kind.joins_consumer_group() && !is_consumer_protocol(load));
 const TRANSACTORS: Sender = ClientsIf(|_, load| load.is_transactional());
 const COMMITTERS: Sender = ClientsIf(|_, load| load.kind == Pipeline || load.transactions.offsets_percent > 0);
 const LOGINS: Sender = ClientsIf(|scenario, _| scenario.cluster.secured);
@@ -63,7 +63,7 @@ const SENDERS: &[(ApiKey, Sender)] = &[
     (api::OFFSET_COMMIT, Clients(&[Group, Commit])),
     (api::OFFSET_FETCH, MEMBERS),
     (api::OFFSET_FETCH, Clients(&[Commit])),
-    (api::FIND_COORDINATOR, Clients(&[Commit])),
+    (api::FIND_COORDINATOR, Clients(&[Commit, Share])),
     (api::FIND_COORDINATOR, MEMBERS),
     (api::FIND_COORDINATOR, TRANSACTORS),
     (api::JOIN_GROUP, CLASSIC_MEMBERS),
@@ -117,10 +117,19 @@ const SENDERS: &[(ApiKey, Sender)] = &[
     (api::PRODUCER_SNAPSHOT, NodesIf(BROKERS, deletes_records)),
     (api::BROKER_AUTHENTICATE, Nodes(BROKERS)),
     (api::REPLICA_READ, Nodes(BROKERS)),
+    (api::SHARE_GROUP_HEARTBEAT, Clients(&[Share])),
+    (api::SHARE_FETCH, Clients(&[Share])),
+    (api::SHARE_ACKNOWLEDGE, Clients(&[Share])),
+    (api::INITIALIZE_SHARE_GROUP_STATE, NodesIf(BROKERS, Scenario::has_share_groups)),
+    (api::READ_SHARE_GROUP_STATE, NodesIf(BROKERS, Scenario::has_share_groups)),
+    (api::WRITE_SHARE_GROUP_STATE, NodesIf(LEADER, Scenario::has_share_groups)),
+    (api::DELETE_SHARE_GROUP_STATE, NodesIf(BROKERS, Scenario::has_share_groups)),
+    (api::READ_SHARE_GROUP_STATE_SUMMARY, NodesIf(BROKERS, Scenario::has_share_groups)),
 ];
 
 fn is_consumer_protocol(workload: &Workload) -> bool {
-    workload.kind.joins_group() && workload.properties.get("group.protocol").is_some_and(|name| name == "consumer")
+    workload.kind.joins_consumer_group()
+        && workload.properties.get("group.protocol").is_some_and(|name| name == "consumer")
 }
 
 fn deletes_records(scenario: &Scenario) -> bool {
@@ -145,8 +154,18 @@ pub struct UsedApi {
 impl UsedApi {
     /// Returns how often to choose this API. Those that change a coordinator's state are sent by few scenarios.
     fn weight(&self) -> u64 {
-        const OF_COORDINATORS: [&str; 7] =
-            ["Txn", "JoinGroup", "SyncGroup", "GroupHeartbeat", "OffsetCommit", "DeleteTopics", "Produce"];
+        const OF_COORDINATORS: [&str; 10] = [
+            "Txn",
+            "JoinGroup",
+            "SyncGroup",
+            "GroupHeartbeat",
+            "OffsetCommit",
+            "DeleteTopics",
+            "Produce",
+            "ShareFetch",
+            "ShareAcknowledge",
+            "ShareGroupState",
+        ];
         match self.sender {
             Clients([Tenant]) => 1,
             Nodes(_) if self.key == api::ALTER_PARTITION => 24,

@@ -206,6 +206,8 @@ impl StepDraw<'_> {
             (2 * scenario.cluster.controllers as u64 * u64::from(target != TargetKind::Broker), "active controller"),
             (2 * of_brokers * u64::from(scenario.first_group().is_some()), "follower of __consumer_offsets-0"),
             (u64::from(target == TargetKind::Node), "all"),
+            (7 * of_brokers * u64::from(scenario.has_share_groups()), &format!("share coordinator of {tp}")),
+            (2 * of_brokers * u64::from(scenario.has_share_groups()), "follower of __share_group_state-0"),
         ];
         draws.weighted("role", &selectors).to_owned()
     }

@@ -14,8 +14,8 @@ const NOTICE_DELAY: Duration = Duration::from_secs(2);
 #[derive(clap::Args, Default)]
 pub struct SelectorArgs {
     /// Node ids, or a selector of scenarios: all, all brokers, all controllers, rack a, active controller, majority of
-    /// controllers, leader of orders-0, follower of orders-0, replica 2 of orders-0, group coordinator, transaction
-    /// coordinator
+    /// controllers, leader of orders-0, follower of orders-0, replica 2 of orders-0, share coordinator of orders-0,
+    /// group coordinator, transaction coordinator
     #[arg(value_name = "NODES")]
     selector: Vec<String>,
     /// Group of `group coordinator`, unless there is only one

@@ -108,6 +108,14 @@ pub(super) const SERVER: &[Row] = &[
     between("transaction.state.log.segment.bytes", 4_096, 32_768),
     between("add.partitions.to.txn.retry.backoff.max.ms", 1, 500),
     between("add.partitions.to.txn.retry.backoff.ms", 1, 100),
+    // Share groups
+    between("group.share.assignment.interval.ms", 1, 2_000).only_if(Scenario::has_share_groups),
+    between("group.share.record.lock.duration.ms", 1_000, 5_000).only_if(Scenario::has_share_groups),
+    between("group.share.delivery.count.limit", 2, 10).only_if(Scenario::has_share_groups),
+    between("group.share.partition.max.record.locks", 100, 200).only_if(Scenario::has_share_groups),
+    between("share.coordinator.write.timeout.ms", 500, 5_000).only_if(Scenario::has_share_groups),
+    between("share.coordinator.load.buffer.size", 1_024, 1 << 20).only_if(Scenario::has_share_groups),
+    between("share.coordinator.state.topic.num.partitions", 1, 3).fixed().only_if(Scenario::has_share_groups),
 ];
 
 /// The keys of topics. The search also draws the broker key that is the default of each.
@@ -130,6 +138,17 @@ pub(super) const TOPIC: &[Row] = &[
 /// The keys of a group, which are set together. No value is longer than the short default of the brokers.
 pub(super) const GROUP: &[Row] =
     &[between("consumer.session.timeout.ms", 2_000, 4_000), between("consumer.heartbeat.interval.ms", 200, 650)];
+
+/// The keys of a share group. Any combination is valid with the short defaults.
+pub(super) const SHARE_GROUP: &[Row] = &[
+    between("share.record.lock.duration.ms", 1_000, 3_000),
+    between("share.delivery.count.limit", 2, 6),
+    between("share.partition.max.record.locks", 100, 120),
+    between("share.session.timeout.ms", 2_100, 4_000),
+    between("share.heartbeat.interval.ms", 200, 700),
+    between("share.assignment.interval.ms", 1, 2_000),
+    one_of("share.renew.acknowledge.enable", &["true", "true", "false"]),
+];
 
 /// The server properties with which the controller accepts the values of [`GROUP`].
 pub(super) const GROUP_LIMITS: [(&str, u64); 2] =
@@ -157,5 +176,6 @@ pub(super) const CLIENT: &[Row] = &[
     between("session.timeout.ms", 2_000, 8_000),
     between("heartbeat.interval.ms", 200, 2_000),
     between("auto.commit.interval.ms", 100, 3_000),
+    one_of("share.acknowledgement.mode", &["explicit"]),
     one_of("group.remote.assignor", &["uniform", "range"]),
 ];

@@ -60,6 +60,7 @@ const BROKER_KEYS: Reasons = &[
     ),
     ("its values all select the built-in code", &["principal.builder.class", "sasl.server.callback.handler.class"]),
     ("every topic is created with its own value", &["default.replication.factor", "num.partitions"]),
+    ("a scenario creates its dead-letter topics, with the default prefix", &["errors.deadletterqueue."]),
     ("a secured cluster sets it with the prefix of its listener", &["sasl.jaas.config"]),
     (
         "without it a late write opens a transaction that never ends, as in Kafka",
@@ -76,6 +77,10 @@ const BROKER_KEYS: Reasons = &[
             "group.consumer.migration.policy",
             "group.coordinator.rebalance.protocols",
             "group.max.",
+            "group.share.max.",
+            "group.share.min.assignment.interval.ms",
+            "group.share.min.delivery.count.limit",
+            "group.share.min.partition.max.record.locks",
             "log.message.timestamp.after.max.ms",
             "log.message.timestamp.before.max.ms",
             "max.connections",
@@ -109,7 +114,6 @@ const TOPIC_KEYS: Reasons = &[
 /// The keys of clients that no generated scenario has.
 const CLIENT_KEYS: Reasons = &[
     ("a group member draws it when it starts", &["enable.auto.commit"]),
-    ("it only names the group", &["group.id"]),
     ("the checks require that a consumer skips no record", &["auto.offset.reset"]),
     ("the checks rely on the consumers to notice a corrupt batch", &["check.crcs"]),
     ("it only makes a producer give up", &["buffer.memory", "max.block.ms", "max.request.size", "retries"]),
@@ -127,6 +131,8 @@ fn keys_of(scenario: &Scenario, scope: ConfigScope) -> Vec<String> {
         names.extend(properties.iter().map(|(name, _)| name.to_owned()).chain(scenario.cluster.property_names()));
     } else if scope == ConfigScope::Topic {
         names.extend(scenario.topics.iter().flat_map(|topic| topic.configs().into_keys()));
+    } else {
+        names.extend(scenario.workloads.iter().flat_map(|workload| workload.group_properties.keys().cloned()));
     }
     for text in scenario.timeline.iter().filter_map(|step| step.operation.as_deref()) {
         match (scope, AdminOperation::parse(text).unwrap()) {

@@ -1,0 +1,185 @@
+//! Pure. The keys of a workload that concern share groups (KIP-932).
+
+use crate::{AdminOperation, InvalidValue, Scenario, Workload, WorkloadKind, properties::PropertyOwner};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The group config that names the dead-letter topic (KIP-1191).
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const ACKNOWLEDGEMENT_MODE: &str = "share.acknowledgement.mode";
+const ISOLATION_LEVEL: &str = "share.isolation.level";
+
+/// What a member of a share group does with a record that it cannot process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum PoisonHandling {
+    /// It releases the record, which returns until the delivery limit. This is the default.
+    #[default]
+    Release,
+    /// It rejects the record, which never returns.
+    Reject,
+    /// Its process exits without acknowledging the records of that poll, and starts again after a second.
+    Crash,
+}
+
+impl Workload {
+    /// Returns whether the members of a share group do more with a record than accept it.
+    pub fn needs_explicit_acknowledgement(&self) -> bool {
+        self.renews || !(self.poison.is_empty() || self.crashes_on_poison())
+    }
+
+    /// Returns whether a record makes the members of a share group exit.
+    pub fn crashes_on_poison(&self) -> bool {
+        !self.poison.is_empty() && self.on_poison == PoisonHandling::Crash
+    }
+}
+
+impl Scenario {
+    /// Returns the workloads of kind `share`.
+    pub fn share_workloads(&self) -> impl Iterator<Item = &Workload> {
+        self.workloads.iter().filter(|load| load.kind == WorkloadKind::Share)
+    }
+
+    /// Returns whether a workload is a share group.
+    pub fn has_share_groups(&self) -> bool {
+        self.has_workload(&[WorkloadKind::Share])
+    }
+
+    /// Returns the first share group of each topic that has one, as pairs of the topic and the group.
+    pub fn share_groups_by_topic(&self) -> collections::SortedMap<String, String> {
+        let all = Vec::from_iter(self.share_workloads().map(|load| (load.topic.clone(), load.group())));
+        all.into_iter().rev().collect()
+    }
+
+    /// Returns the config with which a share group starts, if one of its workloads sets it.
+    pub fn group_config(&self, group: &str, name: &str) -> Option<&str> {
+        let mut members = self.share_workloads().filter(|load| load.group() == group);
+        members.find_map(|load| load.group_properties.get(name)).map(|value| value.trim())
+    }
+
+    /// Returns each value that a share group's config is given: at the start, and by operations.
+    pub fn group_config_values(&self, group: &str, name: &str) -> Vec<String> {
+        let later = self.operations().flat_map(|operation| match operation {
+            AdminOperation::SetGroup(changed, configs) if changed == group => configs,
+            _ => Vec::new(),
+        });
+        let later = later.filter(|(key, _)| key == name).map(|(_, value)| value);
+        self.group_config(group, name).map(str::to_owned).into_iter().chain(later).collect()
+    }
+
+    /// Returns the highest value that a numeric `share.` config has for a group. The brokers supply the default.
+    pub fn share_limit(&self, group: &str, name: &str) -> u64 {
+        let inherited =
+            self.group_config(group, name).is_none().then(|| self.cluster.longest(&format!("group.{name}")));
+        let own = self.group_config_values(group, name).into_iter().filter_map(|value| value.parse().ok());
+        own.chain(inherited).max().unwrap_or(0)
+    }
+
+    /// Returns whether a share group reads only committed records during the whole run.
+    pub fn share_group_reads_committed(&self, group: &str) -> bool {
+        self.group_config(group, ISOLATION_LEVEL).is_some()
+            && self
+                .group_config_values(group, ISOLATION_LEVEL)
+                .iter()
+                .all(|it| it.eq_ignore_ascii_case("read_committed"))
+    }
+
+    /// Returns the topics to which the brokers may write dead letters.
+    pub fn dead_letter_topics(&self) -> impl Iterator<Item = String> {
+        self.share_workloads().flat_map(|load| self.group_config_values(&load.group(), DEAD_LETTER_TOPIC))
+    }
+
+    /// Returns how long a failed member of a share group may keep its records and its partitions.
+    pub(crate) fn share_detection_time(&self) -> Duration {
+        let of_group = |load: &Workload| {
+            let limit = |name| self.share_limit(&load.group(), name);
+            limit("share.record.lock.duration.ms") + limit("share.session.timeout.ms")
+        };
+        Duration::from_millis(self.share_workloads().map(of_group).max().unwrap_or(0))
+    }
+
+    /// Rejects an invalid config of a group, and a dead-letter topic that the final read would miss.
+    pub(crate) fn check_group_config(&self, name: &str, value: &str) -> Result<(), String> {
+        PropertyOwner::Group.check_used(name, value)?;
+        let topic = value.trim();
+        if name == DEAD_LETTER_TOPIC && !topic.is_empty() && self.topic(topic).is_none() {
+            let config = "errors.deadletterqueue.group.enable = true";
+            return Err(format!("the topic '{topic}' does not exist: add a [[topic]] with {config} in its properties"));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_share_workload(&self, workload: &Workload) -> Result<(), InvalidValue> {
+        let group = workload.group();
+        for (name, value) in workload.group_properties.iter() {
+            let at = |message: String| InvalidValue::at(&["group_properties", name], message);
+            self.check_group_config(name, value).map_err(at)?;
+            if self.group_config(&group, name) != Some(value.trim()) {
+                return Err(at(format!("another workload of group {group} has another {name}: remove one")));
+            }
+        }
+        if self.workloads.iter().any(|it| it.kind.joins_consumer_group() && it.group() == group) {
+            let message = format!("{group} is also a consumer group: write another group.id");
+            return Err(InvalidValue::at(&["properties", "group.id"], message));
+        }
+        let mode = workload.properties.get(ACKNOWLEDGEMENT_MODE);
+        if workload.needs_explicit_acknowledgement()
+            && mode.is_some_and(|it| it.trim().eq_ignore_ascii_case("implicit"))
+        {
+            let message = "such a member cannot release, reject or renew a record: write \"explicit\"";
+            return Err(InvalidValue::at(&["properties", ACKNOWLEDGEMENT_MODE], message));
+        }
+        match workload.poison.iter().find(|number| !self.may_send(&workload.topic, **number)) {
+            Some(number) if self.generated.is_none() => {
+                let message = format!("no producer sends record {number} within the timeline: write a lower number");
+                Err(InvalidValue::at(&["poison"], message))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn may_send(&self, topic: &str, number: u64) -> bool {
+        let mut writers = self.workloads.iter().filter(|it| it.kind.produces() && it.topics().any(|to| to == topic));
+        writers.any(|load| {
+            let by_rate = (f64::from(load.rate_per_s) * self.duration.0.as_secs_f64()).ceil() as u64;
+            load.kind == WorkloadKind::Pipeline || number < by_rate.min(load.records.unwrap_or(u64::MAX))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(keys: &str) -> Result<Scenario, String> {
+        let text = format!(
+            "title = 't'\nduration = '5s'\ntopic = [{{ name = 'a' }}]\n[[workload]]\nkind = 'produce'\ntopic = 'a'\n\
+             [[workload]]\nkind = 'share'\ntopic = 'a'\n{keys}"
+        );
+        Scenario::parse(&text).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn share_workload_rejects_keys_that_would_not_take_effect() {
+        for (keys, reason) in [
+            ("poison = [100]", "no producer sends record 100"),
+            ("on_poison = 'reject'", "no record is poison"),
+            ("renews = true", "take no time"),
+            ("poison = [1]\nproperties.share.acknowledgement.mode = 'implicit'", "cannot release"),
+            ("properties.auto.offset.reset = 'earliest'", "has no effect"),
+            ("group_properties.consumer.session.timeout.ms = 50000", "only a consumer group"),
+            ("group_properties.errors.deadletterqueue.topic.name = 'dlq.a'", "add a [[topic]]"),
+            ("group_properties.share.delivery.count.limt = 3", "did you mean"),
+        ] {
+            let error = parse(keys).unwrap_err();
+            assert!(error.contains(reason), "{keys}: {error}");
+        }
+    }
+
+    #[test]
+    fn share_limit_is_that_of_group_or_else_of_brokers() {
+        let limit = |keys| parse(keys).unwrap().share_limit("workers-of-a", "share.delivery.count.limit");
+        assert_eq!(["", "group_properties.share.delivery.count.limit = 3"].map(limit), [5, 3]);
+    }
+}

@@ -1,0 +1,94 @@
+//! Pure. What the members of a share group have seen, for the check that it catches up and for the explanations.
+
+use collections::{SortedMap, SortedSet};
+use history::event::{AcknowledgeReply, RecordTag, ShareAction};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{Offset, TopicPartition},
+    share::AcknowledgeType,
+};
+use std::sync::Arc;
+
+/// The history of one share group. All times are virtual nanoseconds.
+#[derive(Debug, Default)]
+pub struct ShareGroupTrace {
+    /// The highest delivery count of each record, and the time of its last delivery.
+    pub deliveries: SortedMap<RecordTag, (i16, u64)>,
+    /// The records that a member has failed to process, and whether it has rejected each.
+    pub poison: SortedMap<RecordTag, bool>,
+    /// The times at which a member crashed on its own.
+    pub crashes: Vec<u64>,
+    /// The times at which a leader refused acknowledgements, because the member no longer held the locks.
+    pub lost_locks: Vec<u64>,
+    /// The longest time from a poll until its last record was processed.
+    pub longest_hold: u64,
+    /// When an operator first reset or deleted the group's offsets.
+    pub reset_at: Option<u64>,
+    /// For each topic: the lag that its last member saw at the end, and for how long the group had then made no progress.
+    pub endings: SortedMap<String, (Option<i64>, u64)>,
+    /// Each delivery, by its count, and whether the application is done with it. Only a new entry is progress, so a
+    /// record that circulates for ever is none.
+    steps: SortedSet<(TopicPartition, Offset, i16, bool)>,
+    progressed_at: u64,
+    /// When each member last received records.
+    polled_at: SortedMap<Arc<str>, u64>,
+}
+
+impl ShareGroupTrace {
+    /// Records an action of a member or of an operator.
+    pub fn observe(&mut self, at: u64, member_id: &Arc<str>, action: &ShareAction) {
+        if let Some(it) = action.delivery() {
+            let is_done = matches!(action, ShareAction::Processed(_) | ShareAction::Failed(_));
+            if self.steps.insert((it.from.by_id(), it.offset, it.delivery_count, is_done)) {
+                self.progressed_at = at;
+            }
+        }
+        match (action, action.delivery().and_then(|delivery| delivery.tag)) {
+            (ShareAction::Delivered(delivery), Some(tag)) => {
+                self.polled_at.insert(member_id.clone(), at);
+                let known = self.deliveries.entry(tag).or_default();
+                *known = (known.0.max(delivery.delivery_count), at);
+            }
+            (ShareAction::Failed(_), Some(tag)) => _ = self.poison.entry(tag).or_default(),
+            (ShareAction::AcknowledgeInvoked(_, AcknowledgeType::Reject), Some(tag)) => {
+                _ = self.poison.insert(tag, true)
+            }
+            (ShareAction::AcknowledgeCompleted { reply: AcknowledgeReply::Refused(error), .. }, _) => {
+                self.lost_locks.extend(error.contains(ErrorCode::InvalidRecordState.name()).then_some(at));
+            }
+            (ShareAction::Processed(_), Some(_)) => {
+                self.longest_hold = self.longest_hold.max(at - self.polled_at[member_id])
+            }
+            (ShareAction::Crashed, _) => self.crashes.push(at),
+            (ShareAction::ResetInvoked(..) | ShareAction::DeleteInvoked(_), _) => _ = self.reset_at.get_or_insert(at),
+            (ShareAction::Finished { topic, lag }, _) => {
+                self.endings.insert(topic.clone(), (*lag, at - self.progressed_at));
+            }
+            _ => {}
+        }
+    }
+
+    /// Forgets the deliveries so far, whose counts a failover or a reset may repeat.
+    pub fn begin_progress_check(&mut self) {
+        self.steps.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use history::{event::ShareDelivery, transactions::script::named_partition};
+    use protocol::ids::BrokerId;
+
+    #[test]
+    fn delivery_is_no_progress_when_its_count_repeats() {
+        let mut trace = ShareGroupTrace::default();
+        for (at, delivery_count) in [(1, 1), (2, 2), (8, 2)] {
+            let (from, offset, broker) = (named_partition(), Offset(0), BrokerId(1));
+            let delivery = ShareDelivery { from, offset, tag: None, delivery_count, broker, is_read_committed: false };
+            trace.observe(at, &"m".into(), &ShareAction::Delivered(delivery));
+        }
+        trace.observe(9, &"m".into(), &ShareAction::Finished { topic: "orders".into(), lag: Some(1) });
+        assert_eq!(trace.endings["orders"], (Some(1), 7));
+    }
+}

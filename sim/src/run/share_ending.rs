@@ -1,0 +1,71 @@
+//! The liveness of share groups: after the faults they get new records, and in the end their lag is zero.
+
+use super::Runner;
+use protocol::{
+    ids::TopicPartition,
+    topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
+};
+use scenario::Workload;
+
+/// How long a group with lag may go without progress, in addition to its timeouts: half of its time to catch up.
+const IDLE_NS_MAX: u64 = 20_000_000_000;
+
+impl Runner {
+    /// Describes a share group that has received no new record from a topic that `is_written`. One that is slow or
+    /// keeps crashing may have a long backlog, and is left to [`Self::unfinished_share_group`].
+    pub(super) fn stalled_share_group(&self, is_written: &dyn Fn(&str) -> bool) -> Option<String> {
+        let shared = self.cluster.shared();
+        let shared = shared.borrow();
+        let is_quick = |load: &Workload| {
+            self.scenario
+                .share_workloads()
+                .all(|it| it.group() != load.group() || !it.is_slow() && !it.crashes_on_poison())
+        };
+        let checked = self.scenario.share_workloads().filter(|load| is_written(&load.topic) && is_quick(load));
+        checked.filter(|load| self.must_serve(load)).find_map(|load| {
+            let group = load.group();
+            let tp = self.partitions(&load.topic).into_iter().find(|tp| !shared.liveness.has_processed(&group, *tp))?;
+            Some(format!("share group {group} has received no new record from {}-{}", load.topic, tp.partition))
+        })
+    }
+
+    /// Describes a share group whose members have stopped with lag, although they were not working it off.
+    pub(super) fn unfinished_share_group(&self) -> Option<String> {
+        let shared = self.cluster.shared();
+        let shared = shared.borrow();
+        let slowest = self.scenario.share_workloads().map(|load| load.processing_time.nanos()).max()?;
+        self.scenario.share_workloads().filter(|load| self.must_serve(load)).find_map(|load| {
+            let (group, topic) = (load.group(), &load.topic);
+            let (lag, idle_ns) = *shared.causes.share_groups.get(group.as_str())?.endings.get(topic)?;
+            let is_stuck = lag != Some(0) && idle_ns > IDLE_NS_MAX + self.allowance_ns() / 2 + slowest;
+            let (lag, idle_s) = (lag.map_or("an unknown lag".into(), |lag| format!("lag {lag}")), idle_ns as f64 / 1e9);
+            is_stuck.then(|| format!("share group {group} has {lag} in {topic}, after {idle_s:.0} s without progress"))
+        })
+    }
+
+    /// Returns whether the cluster has all that a share group needs. As in Kafka, it may wait for an operator if one of
+    /// its partitions is offline, if its state is lost or is ahead of the log, or behind a transaction that hangs.
+    fn must_serve(&self, load: &Workload) -> bool {
+        let (ledger, group) = (self.cluster.ledger(), load.group());
+        let stores = [load.topic.as_str(), OFFSETS_TOPIC, SHARE_STATE_TOPIC];
+        let dead_letters = self.scenario.group_config_values(&group, scenario::DEAD_LETTER_TOPIC);
+        let is_needed = |topic: &str| stores.contains(&topic) || dead_letters.iter().any(|it| it == topic);
+        let may_hang = self.scenario.has_transactions()
+            && !self.expects_transactions_to_end()
+            && !self.scenario.group_config_values(&group, "share.isolation.level").is_empty();
+        !may_hang
+            && !self.offline_partitions().iter().any(|offline| is_needed(&offline.name.topic))
+            && !stores.iter().flat_map(|topic| self.partitions(topic)).any(|tp| ledger.has_loss(tp))
+    }
+
+    fn partitions(&self, topic: &str) -> Vec<TopicPartition> {
+        let ledger = self.cluster.ledger();
+        ledger
+            .image
+            .topic_by_name(topic)
+            .into_iter()
+            .flat_map(super::ending::partitions_of)
+            .map(|(tp, ..)| tp)
+            .collect()
+    }
+}

@@ -1,0 +1,82 @@
+//! Pure. Adds share groups to a generated scenario, with limits that a few seconds reach.
+
+use super::{
+    KeyedRng, ORDERS,
+    features::{add_client, add_topic, records_per_s},
+    millis,
+};
+use scenario::{DEAD_LETTER_TOPIC, PoisonHandling, Scenario, TimeSpan, Workload, WorkloadKind};
+
+const DEAD_LETTERS: &str = "dlq.orders";
+
+/// Adds a share group on the first topic, and at times another on any topic that is written.
+pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
+    add_group(draws, scenario, ORDERS);
+    if draws.chance("second", 0, 25) {
+        let writers = scenario.workloads.iter().filter(|load| load.kind.produces());
+        let topics = Vec::from_iter(writers.flat_map(|load| load.topics()).cloned());
+        add_group(&draws.fork("second", 1), scenario, draws.pick::<String>("topic", 0, &topics));
+    }
+    if draws.chance("burst", 0, 15) {
+        // Kafka's smallest window has 100 records, which the usual rates do not fill.
+        let (rate_per_s, records) =
+            (draws.between("rate", 0, 60, 200) as u32, Some(draws.between("records", 0, 300, 800)));
+        let mut producer = Workload { clients: 1, waits: false, rate_per_s, records, ..scenario.workloads[0].clone() };
+        producer.properties.set("linger.ms", 100);
+        scenario.workloads.push(producer);
+        scenario.topics[0].partitions = 1;
+        scenario.cluster.properties.set("group.share.partition.max.record.locks", 100);
+    }
+    if draws.chance("prunes", 0, 60) {
+        for (name, least, most) in [
+            ("snapshot.update.records.per.snapshot", 1, 30),
+            ("cold.partition.snapshot.interval.ms", 1_000, 10_000),
+            ("state.topic.prune.interval.ms", 300, 5_000),
+        ] {
+            scenario
+                .cluster
+                .properties
+                .set(&format!("share.coordinator.{name}"), draws.log_between(name, 0, least, most));
+        }
+    }
+}
+
+fn add_group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {
+    let has_dead_letters = draws.chance("dead-letters", 0, 40);
+    if has_dead_letters && scenario.topic(DEAD_LETTERS).is_none() {
+        add_topic(scenario, DEAD_LETTERS, draws.between("partitions", 0, 1, 2) as i32);
+        let added = scenario.topics.last_mut().expect("a topic was added");
+        added.properties.set("errors.deadletterqueue.group.enable", true);
+    }
+    let sent = u64::from(scenario.workloads[0].rate_per_s) * millis(scenario.duration) / 1_000;
+    let (gap_ms, is_second) = (1_000 / records_per_s(scenario), scenario.has_share_groups());
+    let reads_committed = scenario.has_transactions() && draws.chance("read-committed", 0, 75);
+    let members = add_client(scenario, WorkloadKind::Share, topic);
+    (members.clients, members.churn) = (draws.between("members", 0, 1, 3) as i32, draws.chance("churn", 0, 75));
+    if is_second {
+        members.properties.set("group.id", "others");
+    }
+    if draws.chance("poison", 0, 65) {
+        use PoisonHandling::{Crash, Reject, Release};
+        members.on_poison = draws.weighted("on-poison", &[(3, Release), (2, Reject), (1, Crash)]);
+        let count = draws.log_between("poison", 1, 1, if members.on_poison == Crash { 2 } else { 30 });
+        members.poison = (0..count).map(|nth| draws.between("record", nth, 0, sent)).collect();
+    }
+    if draws.chance("slow", 0, 35) {
+        members.processing_time = TimeSpan::millis(draws.between("processing-time", 0, 1, gap_ms.max(1)));
+        members.renews = draws.chance("renews", 0, 50);
+    }
+    if draws.chance("small-polls", 0, 40) {
+        members.properties.set("max.poll.records", draws.log_between("poll", 0, 2, 10));
+    }
+    members.properties.set("share.acquire.mode", draws.pick("acquire", 0, &["batch_optimized", "record_limit"]));
+    let configs = &mut members.group_properties;
+    configs.set("share.auto.offset.reset", draws.pick("reset", 0, &["earliest", "latest", "by_duration:PT2S"]));
+    if reads_committed {
+        configs.set("share.isolation.level", "read_committed");
+    }
+    if has_dead_letters {
+        configs.set(DEAD_LETTER_TOPIC, DEAD_LETTERS);
+        configs.set("errors.deadletterqueue.copy.record.enable", draws.chance("copies", 0, 50));
+    }
+}
