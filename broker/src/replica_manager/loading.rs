@@ -34,7 +34,7 @@ use runtime::{mutated, reachable, sometimes, task};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use storage::directory::{MetaProperties, SubdirectoryKind};
+use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
 use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
 
 /// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
@@ -118,7 +118,7 @@ pub enum LogDirLoadError {
 struct OpenedDirectory {
     directory: LogDirectory,
     clean: bool,
-    broker_epoch: Option<BrokerEpoch>,
+    shutdown: CleanShutdown,
 }
 
 impl ReplicaManager {
@@ -157,16 +157,16 @@ impl ReplicaManager {
             jobs: JobLists::default(),
         });
         let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), SortedSet::new());
-        let mut proof = opened[0].broker_epoch.filter(|_| offline.is_empty());
+        let mut proof = opened[0].shutdown.broker_epoch.filter(|_| offline.is_empty());
         for (number, opened) in opened.iter().enumerate() {
             let loaded = load_logs(&config, &context, number, opened, &mut logs, &mut interrupted).await;
-            proof = proof.filter(|epoch| opened.clean && loaded.is_ok() && opened.broker_epoch == Some(*epoch));
+            proof = proof.filter(|epoch| loaded.is_ok() && opened.shutdown.broker_epoch == Some(*epoch));
             match loaded {
                 Ok(corrupt) => corrupt_logs.extend(corrupt),
                 Err(cause) => fail_during_load(number, opened, cause, &mut logs),
             }
         }
-        corrupt_logs.extend(moves_without_source(&interrupted, &logs));
+        corrupt_logs.extend(missing_logs(&opened[0].shutdown, &logs));
         let unclaimed = deduplicate_logs(logs, &opened).await?;
         sometimes!(proof.is_some(), "a broker starts with proof of a clean shutdown");
         let partitions = Self {
@@ -202,14 +202,12 @@ impl ReplicaManager {
     }
 }
 
-/// Returns the partitions of which only the unfinished copy of a move is left. The metadata may already have its
-/// directory, so the controller cannot tell that the log is missing.
-fn moves_without_source(
-    interrupted: &[(String, PartitionIndex, usize)],
-    logs: &[Arc<Partition>],
-) -> impl Iterator<Item = (String, PartitionIndex)> {
-    let moved = interrupted.iter().map(|(topic, index, _)| (topic.clone(), *index));
-    moved.filter(move |(topic, index)| !logs.iter().any(|log| log.id().partition == *index && **log.topic() == **topic))
+/// Returns the logs that were in another log directory at the clean shutdown, and are gone. The controller cannot always
+/// tell: during a move, and after a cancelled one, the metadata has a directory that does not have the log.
+fn missing_logs(shutdown: &CleanShutdown, logs: &[Arc<Partition>]) -> Vec<(String, PartitionIndex)> {
+    let found: SortedSet<String> = logs.iter().map(|log| log.directory_name()).collect();
+    let missing = shutdown.other_logs.iter().filter(|it| mutated!("missing-log-is-clean", !found.contains(*it), false));
+    missing.filter_map(|name| directory::parse_name(name)).map(|(topic, index)| (topic.to_owned(), index)).collect()
 }
 
 /// Locks and opens every log directory. Returns the open directories and the disks that failed. A disk failure is
@@ -323,11 +321,7 @@ async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<Ope
         elections: Arc::new(Semaphore::new(super::DISK_CONCURRENCY)),
         _lock: lock,
     };
-    Ok(OpenedDirectory {
-        directory,
-        clean: shutdown.is_some(),
-        broker_epoch: shutdown.and_then(|shutdown| shutdown.broker_epoch),
-    })
+    Ok(OpenedDirectory { directory, clean: shutdown.is_some(), shutdown: shutdown.unwrap_or_default() })
 }
 
 /// Opens every log of a directory, each in its own task so that recovery uses several processors. Returns the logs that

@@ -571,6 +571,16 @@ fn load_skips_offline_directory_and_reports_unclean_shutdown() {
 }
 
 #[test]
+fn load_reports_logs_of_removed_directory_as_missing() {
+    run(|| async {
+        let mut fixture = stopped_with_two_directories().await;
+        fixture.other_disks.clear();
+        assert!(fixture.start().await.is_some(), "the remaining log is complete");
+        assert_eq!(fixture.corrupt_logs, [("topic-2".to_owned(), PartitionIndex(0))]);
+    });
+}
+
+#[test]
 fn load_fails_when_all_directories_are_offline() {
     run(|| async {
         let fixture = stopped_with_two_directories().await;

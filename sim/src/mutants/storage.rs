@@ -158,6 +158,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 400,
     },
     Mutant {
+        name: "missing-log-is-clean",
+        source: "KIP-858, KIP-966",
+        about: "a broker that returns without the source directory of a move claims that its logs are complete",
+        expected: &["leader_is_complete", "leader_has_directory", "crashed_replica_is_ineligible"],
+        seeds_max: 4000,
+    },
+    Mutant {
         name: "newer-duplicate-wins",
         source: "LogManager.loadLog",
         about: "of two different logs of a partition, a broker keeps the one with the later leader epoch",
