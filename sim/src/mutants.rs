@@ -10,6 +10,7 @@ mod groups;
 mod replication;
 mod requests;
 mod security;
+mod shares;
 mod storage;
 mod transactions;
 
@@ -32,12 +33,18 @@ impl Mutant {
     /// Returns whether a run of this scenario can execute the mutated code.
     pub fn is_reachable_in(&self, scenario: &scenario::Scenario) -> bool {
         (scenario.has_transactions() || !self.needs_transactions())
+            && (scenario.workloads.iter().any(|it| it.kind == scenario::WorkloadKind::Share)
+                || !self.needs_share_group())
             && (scenario.cluster.secured || !self.needs_security())
     }
 
     /// Returns whether only transactions execute the mutated code.
     pub fn needs_transactions(&self) -> bool {
         transactions::ALL.iter().any(|mutant| mutant.name == self.name)
+    }
+
+    fn needs_share_group(&self) -> bool {
+        shares::ALL.iter().any(|mutant| mutant.name == self.name)
     }
 
     /// Returns whether only a secured cluster executes the mutated code.
@@ -48,9 +55,18 @@ impl Mutant {
 
 /// Returns all mutants.
 pub fn all() -> impl Iterator<Item = &'static Mutant> {
-    [replication::ALL, requests::ALL, storage::ALL, controller::ALL, groups::ALL, transactions::ALL, security::ALL]
-        .into_iter()
-        .flatten()
+    [
+        replication::ALL,
+        requests::ALL,
+        storage::ALL,
+        controller::ALL,
+        groups::ALL,
+        shares::ALL,
+        transactions::ALL,
+        security::ALL,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// Returns the hand-written mutant with this name.

@@ -2,7 +2,7 @@
 //! for cold snapshots and for pruning.
 
 use crate::coordinator::{CoordinatorShard, ShardContext, ShardEffects};
-use crate::metrics::Counter;
+use crate::{event::ShareEvent, metrics::Counter};
 use bytes::Bytes;
 use protocol::{
     coordinator::{CoordinatorTime, Effects, wire::RecordError},
@@ -10,6 +10,7 @@ use protocol::{
     record_batch::BatchHeader,
     topic_name::SHARE_STATE_TOPIC,
 };
+use runtime::observe;
 use shares::{record::ShareStateRecord, shard::ShareShard};
 use std::{convert::Infallible, ops::Range};
 
@@ -54,6 +55,12 @@ impl CoordinatorShard for HostedShares {
     ) -> (Self, Vec<ShareStateRecord>) {
         let ShardContext { tp, leader_epoch, config, partitions } = context;
         tracing::debug!(partition = %tp, %leader_epoch, %end, "share coordinator finished loading");
+        observe::emit(|| ShareEvent::Loaded {
+            partition: *tp,
+            leader_epoch: *leader_epoch,
+            end,
+            stored: shares.stored().into(),
+        });
         let image = partitions.context().image.get();
         let tombstones = shares.remove_topics(&|id| image.topic(id).is_none());
         let (snapshot_at, prune_at) =
@@ -65,7 +72,9 @@ impl CoordinatorShard for HostedShares {
         record.encode()
     }
 
-    fn on_batch_appended(context: &ShardContext<Self>, _offsets: Range<Offset>, records: &[ShareStateRecord]) {
+    fn on_batch_appended(context: &ShardContext<Self>, offsets: Range<Offset>, records: &[ShareStateRecord]) {
+        let (partition, leader_epoch, base_offset) = (context.tp, context.leader_epoch, offsets.start);
+        observe::emit(|| ShareEvent::Written { partition, leader_epoch, base_offset, records: records.into() });
         context.config.written.add(records.len() as u64);
     }
 

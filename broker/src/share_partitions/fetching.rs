@@ -3,6 +3,7 @@
 //! process has written recently, only batch headers.
 
 use super::SharePartition;
+use crate::event::ChangeCause;
 use crate::partition::{
     context::monotonic_now,
     fetching::{FetchAttempt, FetchLimits, LogReadResult},
@@ -55,6 +56,7 @@ impl SharePartition {
         let deleted = state.archive_deleted(summary.log_start_offset);
         let offsets = state.offsets_to_fetch(records_max);
         if !deleted.is_empty() {
+            self.emit_change(state, &deleted, &|| ChangeCause::NoRecord { is_read_committed: false });
             self.schedule(delivery);
         }
         let (isolation, max_offset) = match delivery.config.is_read_committed {
@@ -162,7 +164,13 @@ impl SharePartition {
         let delivery = &mut *self.lock();
         self.leadership()?;
         let Some(state) = &mut delivery.state else { return Ok(Vec::new()) };
-        let Acquisition { acquired, .. } = state.acquire(member_id, fetch_offset, batches, limits, monotonic_now());
+        let Acquisition { acquired, archived } =
+            state.acquire(member_id, fetch_offset, batches, limits, monotonic_now());
+        self.emit_change(state, &acquired, &|| ChangeCause::Fetch(member_id.clone()));
+        if !archived.is_empty() {
+            let is_read_committed = delivery.config.is_read_committed;
+            self.emit_change(state, &archived, &|| ChangeCause::NoRecord { is_read_committed });
+        }
         self.metrics.count_deliveries(&acquired);
         self.schedule(delivery);
         Ok(acquired)

@@ -2,6 +2,7 @@
 
 use super::{SharePartitionManager, metrics::DeliveryMetrics};
 use crate::{
+    event::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent},
     metadata_cache::MetadataCache,
     partition::{Partition, context::monotonic_now, purgatory::DelayedFetch, summary::ReplicaSummary},
 };
@@ -10,10 +11,10 @@ use metadata::config::{Properties, share::ShareGroupConfig};
 use protocol::{
     error_code::ErrorCode,
     ids::{LeaderEpoch, MetadataOffset, MonotonicMillis},
-    share::{DeliveryState, SharePartitionKey},
+    share::{DeliveryState, SharePartitionKey, StateBatch},
 };
 use runtime::{
-    sometimes,
+    observe, sometimes,
     sync::{AsyncMutex, Lock, LockGuard, LockRank, Notify, oneshot},
     time::{self, Instant},
 };
@@ -159,6 +160,22 @@ impl SharePartition {
         if is_current { Ok(summary) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
+    pub(super) fn emit(&self, action: &dyn Fn() -> DeliveryAction) {
+        observe::emit(|| ShareEvent::Leader(self.key.clone(), self.leader_epoch, action()));
+    }
+
+    pub(super) fn emit_change(
+        &self,
+        state: &SharePartitionState,
+        batches: &[StateBatch],
+        cause: &dyn Fn() -> ChangeCause,
+    ) {
+        self.emit(&|| {
+            let (batches, now) = (batches.to_vec(), monotonic_now());
+            DeliveryAction::Changed(DeliveryChange { cause: cause(), batches, now, config: state.config })
+        });
+    }
+
     /// Tells the task of the work that a change of the state has made.
     pub(super) fn schedule(&self, delivery: &Delivery) {
         let Some(state) = &delivery.state else { return };
@@ -192,6 +209,9 @@ impl SharePartition {
         self.expire(delivery, now);
         let state = delivery.state.as_mut().ok_or(delivery.error.unwrap_or(ErrorCode::InvalidRecordState))?;
         let changed = state.acknowledge(member_id, acknowledgements, now)?;
+        self.emit_change(state, &changed, &|| {
+            ChangeCause::Acknowledgement(member_id.clone(), acknowledgements.clone())
+        });
         self.metrics.count_acknowledgements(acknowledgements, state.start_offset());
         self.schedule(delivery);
         if changed.iter().all(|batch| batch.state == DeliveryState::Acquired) {
@@ -207,6 +227,7 @@ impl SharePartition {
         let Some(state) = &mut delivery.state else { return };
         let expired = state.expire(now);
         if !expired.is_empty() {
+            self.emit_change(state, &expired, &|| ChangeCause::Expiry);
             self.metrics.count_expired(&expired);
             self.schedule(delivery);
         }
@@ -217,7 +238,8 @@ impl SharePartition {
         let delivery = &mut *self.lock();
         delivery.newcomers.remove(member_id);
         let Some(state) = &mut delivery.state else { return };
-        state.release(member_id);
+        let released = state.release(member_id);
+        self.emit_change(state, &released, &|| ChangeCause::SessionEnd(member_id.into()));
         self.schedule(delivery);
     }
 

@@ -3,6 +3,7 @@
 
 use super::{SharePartition, SharePartitionManager, partition::Delivery};
 use crate::{
+    event::{ChangeCause, DeliveryAction},
     partition::{
         context::{monotonic_now, wall_now},
         fetching::{LookupOrigin, OffsetSpec},
@@ -103,6 +104,7 @@ impl SharePartition {
                 "share group is ahead of the log and may skip new records; reset its offsets to deliver them"
             );
         }
+        self.emit(&|| DeliveryAction::Loaded(state_epoch, StateWrite { start_offset, batches: batches.clone() }));
         delivery.state = Some(state);
         delivery.admit_newcomers();
         self.metrics.loads.add(1);
@@ -168,7 +170,7 @@ impl SharePartition {
             };
             self.write(persister, stored.state_epoch, &write).await?;
             stored.start_offset = write.start_offset;
-            self.complete_write();
+            self.complete_write()?;
             for confirm in unconfirmed {
                 // The request may have timed out.
                 let _ = confirm.send(());
@@ -183,20 +185,23 @@ impl SharePartition {
             return None;
         }
         let write = state.start_write();
+        self.emit(&|| DeliveryAction::Writing(write.clone()));
         Some((write, std::mem::take(&mut delivery.unconfirmed)))
     }
 
-    fn complete_write(&self) {
+    fn complete_write(&self) -> Result<(), ErrorCode> {
         let delivery = &mut *self.lock();
-        let Some(state) = &mut delivery.state else { return };
+        let state = delivery.state.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let next_record = state.offsets_to_fetch(1);
         state.complete_write();
+        self.emit(&|| DeliveryAction::Stored(state.start_offset()));
         if state.dead_letters().next().is_some() {
             self.dead_letters_due.notify_one();
         }
         if state.offsets_to_fetch(1) != next_record {
             delivery.wake_fetches();
         }
+        Ok(())
     }
 
     /// Writes the records that are stored as `Archiving` to the dead-letter topic, at least once (KIP-1191).
@@ -218,7 +223,8 @@ impl SharePartition {
         writer.write(&self.key, self.leader_epoch, letters.batch, cause).await?;
         let delivery = &mut *self.lock();
         let state = delivery.state.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        state.complete_dead_letters(&letters);
+        let archived = state.complete_dead_letters(&letters);
+        self.emit_change(state, &archived, &|| ChangeCause::DeadLetter);
         self.schedule(delivery);
         Ok(())
     }

@@ -4,10 +4,12 @@
 
 mod directories;
 mod offsets;
+mod share;
 mod transaction_coordinator;
 
 pub use directories::DirectoryAction;
 pub use offsets::OffsetsAction;
+pub use share::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent};
 pub use transaction_coordinator::TransactionEvent;
 
 use collections::SortedSet;

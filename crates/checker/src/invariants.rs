@@ -19,6 +19,7 @@ mod liveness;
 mod operations;
 mod replication;
 mod security;
+mod shares;
 mod storage;
 mod transactions;
 
@@ -131,6 +132,7 @@ pub fn all() -> Vec<Invariant> {
         transactions::ALL,
         clients::ALL,
         groups::ALL,
+        shares::ALL,
         storage::ALL,
         security::ALL,
         liveness::ALL,

@@ -46,6 +46,7 @@ mod replicas;
 mod sent;
 mod sessions;
 mod setup;
+mod shares;
 mod transactions;
 
 pub use access::{AccessHistory, SentRequest};
@@ -64,6 +65,7 @@ pub use locations::{LogLocations, RoutedEvent};
 pub use reads::GroupReads;
 pub use sent::{SentRecord, SentRecords};
 pub use sessions::{ClientSessions, GroupSessions, MemberSession, MessageCount, ReceivedEpoch, assignment_in};
+pub use shares::{HeldLock, ShareHistory, ShareLeader, SharedRecord, each_offset};
 pub use transactions::{PartitionTransaction, PartitionTransactions, Visibility};
 
 /// The state of one replica, reconstructed from its events.
@@ -242,6 +244,8 @@ pub struct Ledger {
     pub groups: GroupLogs,
     /// The records that transaction coordinators wrote.
     pub transactions: TransactionLogs,
+    /// The share partitions on their leaders.
+    pub shares: ShareHistory,
     /// The permissions of tenants, and their requests.
     pub access: AccessHistory,
     /// The disturbances of nodes and links, from which deadlines count.
@@ -291,9 +295,11 @@ impl Ledger {
                 self.sent.observe(event, observed.at);
                 self.reads.client_event(event);
             }
+            AnyEvent::Share(event) => self.shares.observe(observed.broker, event, observed.at),
+            AnyEvent::ShareClient(event) => self.shares.client_event(event),
             AnyEvent::Member(event) => self.reads.member_event(event),
             AnyEvent::Exchange(exchange) => self.observe_exchange(observed.broker, exchange),
-            AnyEvent::Transaction(_) | AnyEvent::Tenant(_) | AnyEvent::ShareClient(_) => {}
+            AnyEvent::Transaction(_) | AnyEvent::Tenant(_) => {}
         }
         self.transactions.date_transitions(observed.at);
         self.observe_health(observed);

@@ -10,6 +10,7 @@ use storage::event::LogEvent;
 
 mod coordinators;
 mod share_clients;
+mod share_partitions;
 mod transactional_clients;
 
 /// The human-readable description of an event.
@@ -31,6 +32,7 @@ pub fn describe(event: AnyEvent<'_>) -> EventText {
         AnyEvent::Log(event) => log(event),
         AnyEvent::Replica(event) => replica(event),
         AnyEvent::Coordinator(event) => coordinators::describe(event),
+        AnyEvent::Share(event) => share_partitions::describe(event),
         AnyEvent::Controller(event) => controller(event),
         AnyEvent::Client(event) => client(event),
         AnyEvent::Member(event) => member(event),

@@ -98,6 +98,8 @@ impl RunObservers {
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Coordinator(event)
         } else if let Some(event) = any.downcast_ref() {
+            AnyEvent::Share(event)
+        } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Simulator(event)
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Tenant(event)

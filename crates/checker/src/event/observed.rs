@@ -1,7 +1,7 @@
 //! Pure. An event with its time and node, in the form that invariants and the timeline receive.
 
 use crate::event::{ClientEvent, ClusterEvent, Exchange, MemberEvent, ShareClientEvent, TenantEvent, TransactionEvent};
-use broker_event::{ReplicaEvent, TransactionEvent as CoordinatorEvent};
+use broker_event::{ReplicaEvent, ShareEvent, TransactionEvent as CoordinatorEvent};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, TopicPartition};
 use storage::event::LogEvent;
@@ -15,6 +15,8 @@ pub enum AnyEvent<'a> {
     Replica(&'a ReplicaEvent),
     /// An event from a transaction coordinator. It counts as a broker's event.
     Coordinator(&'a CoordinatorEvent),
+    /// An event from the leader or the coordinator of a share partition.
+    Share(&'a ShareEvent),
     /// An event from a controller.
     Controller(&'a ControllerEvent),
     /// A client's request or its result.
@@ -59,6 +61,8 @@ pub enum EventKind {
     Controller,
     /// Client requests and their results.
     Client,
+    /// Events of the leaders and the coordinators of share partitions.
+    Share,
     /// Group member events.
     Member,
     /// Faults, operator actions and node lifecycle changes.
@@ -73,12 +77,13 @@ pub enum EventKind {
 
 impl EventKind {
     /// Every kind.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Log,
         Self::Replica,
         Self::Fetch,
         Self::Controller,
         Self::Client,
+        Self::Share,
         Self::Member,
         Self::Simulator,
         Self::Transaction,
@@ -133,6 +138,7 @@ impl AnyEvent<'_> {
             | Self::Coordinator(
                 CoordinatorEvent::Loaded { partition, .. } | CoordinatorEvent::Written { partition, .. },
             ) => Some(*partition),
+            Self::Share(event) => Some(event.leadership().0),
             _ => None,
         }
     }
@@ -143,6 +149,7 @@ impl AnyEvent<'_> {
             Self::Log(_) => EventKind::Log,
             Self::Replica(ReplicaEvent::FollowerFetched { .. }) => EventKind::Fetch,
             Self::Replica(_) | Self::Coordinator(_) => EventKind::Replica,
+            Self::Share(_) => EventKind::Share,
             Self::Controller(_) => EventKind::Controller,
             Self::Client(_) => EventKind::Client,
             Self::Member(_) | Self::ShareClient(_) => EventKind::Member,

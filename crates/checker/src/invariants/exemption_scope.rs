@@ -9,7 +9,7 @@ use crate::{
     },
     ledger::{Exemption, Ledger},
 };
-use broker_event::{OffsetsAction, ReplicaEvent};
+use broker_event::{OffsetsAction, ReplicaEvent, ShareEvent};
 
 /// The data whose loss exempts a failed check of an invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,8 @@ pub enum ExemptionScope {
     Replica,
     /// The records of the groups that the event concerns.
     Group,
+    /// The stored state of the share partition whose leader emitted the event.
+    SharePartition,
     /// The records of the transactional ids that the event concerns.
     Transaction,
     /// Those, and the ledger's knowledge of every record of `__transaction_state`.
@@ -37,7 +39,8 @@ pub(super) fn is_excused(invariant: &Invariant, ledger: &Ledger, observed: Optio
     if ledger.is_quorum_restored() && !invariant.holds_after_quorum_restore {
         return ledger.exempt(Exemption::QuorumRestored);
     }
-    let may_be_rolled_back = ledger.is_quorum_restored() && matches!(invariant.exempts, ExemptionScope::Group);
+    let may_be_rolled_back = ledger.is_quorum_restored()
+        && matches!(invariant.exempts, ExemptionScope::Group | ExemptionScope::SharePartition);
     if !ledger.has_any_loss() && !ledger.transactions.is_incomplete && !may_be_rolled_back {
         return false;
     }
@@ -56,6 +59,12 @@ pub(super) fn is_excused(invariant: &Invariant, ledger: &Ledger, observed: Optio
             let groups = observed.map_or_else(Vec::new, |observed| groups_of(ledger, observed.event));
             groups.into_iter().any(|group| ledger.has_group_lost_state(group)).then_some(Exemption::LostGroupState)
         }
+        ExemptionScope::SharePartition => match observed.map(|observed| observed.event) {
+            Some(AnyEvent::Share(ShareEvent::Leader(key, ..))) if ledger.has_share_lost_state(key) => {
+                Some(Exemption::LostGroupState)
+            }
+            _ => None,
+        },
         ExemptionScope::CoordinatorState if ledger.transactions.is_incomplete => Some(Exemption::UnreportedWrite),
         ExemptionScope::Transaction | ExemptionScope::CoordinatorState => {
             has_lost_transaction(ledger, observed).then_some(Exemption::LostTransactionState)

@@ -26,6 +26,7 @@ use uuid::Uuid;
 
 mod exchanges;
 mod script;
+pub mod shares;
 mod tenants;
 mod transactions;
 

@@ -8,7 +8,7 @@ use crate::event::{
     ClusterEvent, Impairment,
     observed::{AnyEvent, ObservedEvent},
 };
-use broker_event::{ReplicaEvent, TransactionEvent};
+use broker_event::{ReplicaEvent, ShareEvent, TransactionEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::{
@@ -351,7 +351,8 @@ impl Ledger {
         match observed.event {
             AnyEvent::Simulator(event) => health.cluster_event(event, now),
             AnyEvent::Replica(event) => health.replica_event(node, event, now),
-            AnyEvent::Coordinator(TransactionEvent::Loaded { partition, leader_epoch, .. }) => {
+            AnyEvent::Coordinator(TransactionEvent::Loaded { partition, leader_epoch, .. })
+            | AnyEvent::Share(ShareEvent::Loaded { partition, leader_epoch, .. }) => {
                 health.coordinator_loaded((node, *partition), *leader_epoch, now);
             }
             AnyEvent::Controller(ControllerEvent::Activated { .. }) => health.active_controller = Some((node, now)),

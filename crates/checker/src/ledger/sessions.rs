@@ -254,7 +254,11 @@ impl Ledger {
 
     /// Returns the partition whose leader coordinates a key of a FindCoordinator request, if its topic exists.
     pub fn coordinated_by(&self, request: &Struct, key: &str) -> Option<TopicPartition> {
-        if request.number("key_type") == 1 { self.transaction_partition(key) } else { self.offsets_partition(key) }
+        match request.number("key_type") {
+            1 => self.transaction_partition(key),
+            2 => self.share_state_partition(key),
+            _ => self.offsets_partition(key),
+        }
     }
 
     /// Returns the partition of `__transaction_state` that stores a transactional id, if that topic exists.

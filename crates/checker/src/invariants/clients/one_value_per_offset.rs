@@ -1,7 +1,7 @@
 //! Pure. Inconsistent offsets: all sends and polls agree on one record for each partition and offset (Jepsen,
 //! `kafka.clj`).
 
-use crate::event::{ClientEvent, NamedPartition, RecordTag};
+use crate::event::{ClientEvent, NamedPartition, RecordTag, ShareAction, ShareClientEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
 use collections::SortedMap;
 use protocol::ids::Offset;
@@ -11,7 +11,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "one_value_per_offset",
     description: "26: all clients see the same record at a given offset",
     in_history: InHistory::Always,
-    ..Invariant::stateful::<OneValuePerOffset>(&[EventKind::Client])
+    ..Invariant::stateful::<OneValuePerOffset>(&[EventKind::Client, EventKind::Member])
 };
 
 #[derive(Default)]
@@ -28,6 +28,9 @@ impl Check for OneValuePerOffset {
             }
             AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => (from, offset, Some(*tag)),
             AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) => (from, offset, None),
+            AnyEvent::ShareClient(ShareClientEvent { action: ShareAction::Delivered(it), .. }) => {
+                (&it.from, &it.offset, it.tag)
+            }
             _ => return Ok(()),
         };
         if !self.seen.contains_key(tp) {

@@ -11,18 +11,30 @@ use metadata::image::Image;
 use protocol::{
     api::{self, ApiKey},
     ids::{BrokerId, MetadataOffset, Offset, Sequence, TopicPartition},
+    share::SharePartitionKey,
+    topic_name::SHARE_STATE_TOPIC,
     transaction::ProducerIdAndEpoch,
 };
 use transactions::metadata::TransactionState;
 
 /// The APIs that a partition's leader serves.
-const LEADER_APIS: [ApiKey; 6] = [
+const LEADER_APIS: [ApiKey; 8] = [
     api::PRODUCE,
     api::FETCH,
     api::LIST_OFFSETS,
     api::OFFSET_FOR_LEADER_EPOCH,
     api::DELETE_RECORDS,
     api::DESCRIBE_PRODUCERS,
+    api::SHARE_FETCH,
+    api::SHARE_ACKNOWLEDGE,
+];
+/// The APIs whose responses wait for share coordinators.
+const SHARE_STATE_APIS: [ApiKey; 5] = [
+    api::SHARE_ACKNOWLEDGE,
+    api::DESCRIBE_SHARE_GROUP_OFFSETS,
+    api::ALTER_SHARE_GROUP_OFFSETS,
+    api::DELETE_SHARE_GROUP_OFFSETS,
+    api::DELETE_GROUPS,
 ];
 /// The APIs that any broker serves from its metadata.
 const LOOKUPS: [ApiKey; 3] = [api::METADATA, api::FIND_COORDINATOR, api::DESCRIBE_TOPIC_PARTITIONS];
@@ -69,6 +81,10 @@ impl<'a> ErrorResponse<'a> {
             Cause::ControllerUnreachable => {
                 self.served().is_none() && !exchange.is(&LISTINGS) && ledger.health.all_undisturbed_since() >= from
             }
+            Cause::ShareStateUnavailable => exchange.is(&SHARE_STATE_APIS) && self.may_lack_share_coordinator(),
+            Cause::ShareStateReplaced => {
+                self.share_key().is_some_and(|it| ledger.shares.replaced.contains(&*it.group_id))
+            }
             Cause::NoSuchTopic => self.lacks_topic(),
             Cause::NewMetadata => self.has_new_metadata(),
             Cause::BrokerDisturbed => ledger.health.undisturbed_since(&[exchange.broker]) >= from,
@@ -111,6 +127,7 @@ impl<'a> ErrorResponse<'a> {
             | Cause::RestoredMetadata
             | Cause::LostBatch
             | Cause::LostMember
+            | Cause::LostShareState
             | Cause::LostOutcome
             | Cause::LostTransaction => self.exemption(cause).is_some(),
         }
@@ -129,6 +146,9 @@ impl<'a> ErrorResponse<'a> {
                 loss(AnswerSource::Producer(entry.partition_in(&ledger.image)?, batch(exchange, &entry)?.1))
             }
             Cause::LostMember => loss(AnswerSource::Member(entry.group?, exchange.member()?)),
+            Cause::LostShareState => {
+                ledger.has_share_lost_state(&self.share_key()?).then_some(Exemption::LostGroupState)
+            }
             Cause::LostOutcome => {
                 let of_any = || ledger.transactions.all().find_map(|(id, _)| loss(AnswerSource::Transaction(id)));
                 let is_torn = !ledger.guarantees_transactions();
@@ -158,6 +178,22 @@ impl<'a> ErrorResponse<'a> {
     fn needed(&self) -> impl Iterator<Item = Option<TopicPartition>> {
         let of_transaction = self.entry.transactional_id.map(|id| self.ledger.transaction_partition(id));
         self.served().into_iter().chain(of_transaction)
+    }
+
+    /// Returns the share partition of an entry in the response of its leader.
+    fn share_key(&self) -> Option<SharePartitionKey> {
+        let group_id = self.entry.group.filter(|_| self.exchange.is(&LEADER_APIS))?.to_owned();
+        Some(SharePartitionKey { group_id, tp: self.entry.partition_in(&self.ledger.image)? })
+    }
+
+    fn may_lack_share_coordinator(&self) -> bool {
+        let Self { ledger, from, .. } = *self;
+        let Some(topic) = ledger.image.topic_by_name(SHARE_STATE_TOPIC) else {
+            return !self.exchange.is(&[api::DELETE_GROUPS]);
+        };
+        let stores = topic.partitions().map(|(partition, _)| TopicPartition { topic_id: topic.id, partition });
+        ledger.health.all_undisturbed_since() >= from
+            || stores.chain(self.entry.partition_in(&ledger.image)).any(|tp| ledger.committing_since(tp) >= from)
     }
 
     fn transaction_coordinator(&self) -> Option<BrokerId> {

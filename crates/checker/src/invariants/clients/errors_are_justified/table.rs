@@ -27,6 +27,10 @@ pub(super) enum Cause {
     NotCommitting,
     /// The broker may not have reached the coordinator of the request's transaction.
     CoordinatorUnreachable,
+    /// The request needs a share coordinator or another leader, of which one may have been unavailable.
+    ShareStateUnavailable,
+    /// An operator has reset or deleted the share group.
+    ShareStateReplaced,
     /// The request needs no partition, and a fault may have kept it from the controller.
     ControllerUnreachable,
     /// The topic or partition has not existed all the time, in the cluster or in the broker's metadata.
@@ -75,6 +79,8 @@ pub(super) enum Cause {
     LostBatch,
     /// The coordinator may have lost a record of the member.
     LostMember,
+    /// The stored state of the share partition may be lost.
+    LostShareState,
     /// The outcome of a transaction with offsets of the group may be lost.
     LostOutcome,
     /// A record of the transactional id may be lost.
@@ -85,14 +91,14 @@ pub(super) enum Cause {
 /// means a bug: it answers a request that no such client sends, or only nodes send it to each other.
 const CAUSES: &[(&[E], &[Cause])] = &[
     // Partitions and their leaders.
-    (&[E::NotLeaderOrFollower], &[NotLeading, Injected, RestoredMetadata]),
+    (&[E::NotLeaderOrFollower], &[NotLeading, Injected, ShareStateReplaced, RestoredMetadata, LostShareState]),
     (&[E::FencedLeaderEpoch, E::UnknownLeaderEpoch], &[OtherLeaderEpoch, NotLeading, RestoredMetadata]),
     (&[E::LeaderNotAvailable], &[NoLeader, NotLeading, RestoredMetadata]),
     (&[E::ReplicaNotAvailable, E::ListenerNotFound], &[NoLeader, NotLeading, AnswerOf(&[api::ALTER_REPLICA_LOG_DIRS])]),
     (&[E::OffsetNotAvailable], &[NotLeading, NotCommitting]),
     (
         &[E::UnknownTopicOrPartition, E::UnknownTopicId, E::InconsistentTopicId],
-        &[NoSuchTopic, BrokerDisturbed, RestoredMetadata],
+        &[NoSuchTopic, AnswerOf(&[api::DELETE_SHARE_GROUP_OFFSETS]), BrokerDisturbed, RestoredMetadata],
     ),
     (
         &[E::NotEnoughReplicas],
@@ -138,6 +144,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         &[
             NoLeader,
             NoOffsetsTopic,
+            ShareStateUnavailable,
             NotCommitting,
             FormerLeader,
             CoordinatorUnreachable,
@@ -160,12 +167,25 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         &[E::GroupIdNotFound],
         &[
             AnswerOf(&[api::DESCRIBE_GROUPS, api::CONSUMER_GROUP_DESCRIBE, api::DELETE_GROUPS, api::OFFSET_DELETE]),
+            AnswerOf(&[api::SHARE_GROUP_DESCRIBE, api::DELETE_SHARE_GROUP_OFFSETS]),
             MemberRemoved,
             LostMember,
         ],
     ),
-    (&[E::NonEmptyGroup, E::GroupSubscribedToTopic], &[AnswerOf(&[api::DELETE_GROUPS, api::OFFSET_DELETE])]),
+    (
+        &[E::NonEmptyGroup, E::GroupSubscribedToTopic],
+        &[AnswerOf(&[
+            api::DELETE_GROUPS,
+            api::OFFSET_DELETE,
+            api::ALTER_SHARE_GROUP_OFFSETS,
+            api::DELETE_SHARE_GROUP_OFFSETS,
+        ])],
+    ),
     (&[E::UnstableOffsetCommit], &[OpenTransaction, NotCommitting, LostOutcome]),
+    // Share groups. `one_holder` checks which acknowledgements a leader applies.
+    (&[E::ShareSessionNotFound, E::InvalidShareSessionEpoch], &[AnswerOf(&[api::SHARE_FETCH, api::SHARE_ACKNOWLEDGE])]),
+    (&[E::InvalidRecordState], &[AnswerOf(&[api::SHARE_ACKNOWLEDGE])]),
+    (&[E::UnknownServerError], &[ShareStateReplaced, LostShareState]),
     // Producers and transactions.
     (&[E::OutOfOrderSequenceNumber, E::UnknownProducerId], &[SequenceGap, LostBatch, LostTransaction]),
     (
@@ -201,7 +221,9 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     (&[E::PolicyViolation], &[AnswerOf(&[api::DELETE_RECORDS]), ProducerLimit]),
     (&[E::InvalidConfig], &[AnswerOf(&[api::CREATE_TOPICS, api::INCREMENTAL_ALTER_CONFIGS])]),
     (&[E::InvalidUpdateVersion], &[AnswerOf(&[api::UPDATE_FEATURES])]),
-    (&[E::BrokerIdNotRegistered, E::InvalidRequest], &[AnswerOf(&[api::UNREGISTER_BROKER])]),
+    (&[E::BrokerIdNotRegistered], &[AnswerOf(&[api::UNREGISTER_BROKER])]),
+    // A new leader knows nothing of the records that its predecessor has lent.
+    (&[E::InvalidRequest], &[AnswerOf(&[api::UNREGISTER_BROKER, api::SHARE_ACKNOWLEDGE])]),
     (&[E::LogDirNotFound], &[AnswerOf(&[api::ALTER_REPLICA_LOG_DIRS])]),
     (&[E::ResourceNotFound], &[AnswerOf(&[api::ALTER_USER_SCRAM_CREDENTIALS, api::DESCRIBE_USER_SCRAM_CREDENTIALS])]),
 ];

@@ -1,0 +1,118 @@
+//! The events that the leaders and the coordinators of share partitions emit.
+
+use protocol::{
+    ids::{LeaderEpoch, MonotonicMillis, Offset, TopicPartition},
+    share::{SharePartitionKey, StateBatch, StateEpoch},
+};
+use runtime::observe::{Digest, Event};
+use shares::{
+    partition::{Acknowledgements, DeliveryConfig, StateWrite},
+    record::ShareStateRecord,
+    shard::StoredShares,
+};
+use std::sync::Arc;
+
+/// A change of the delivery state of share groups (KIP-932).
+#[derive(Clone, Debug)]
+pub enum ShareEvent {
+    /// The leader of a share partition acted in this leader epoch.
+    Leader(SharePartitionKey, LeaderEpoch, DeliveryAction),
+    /// The share coordinator finished loading a partition.
+    Loaded {
+        /// The `__share_group_state` partition.
+        partition: TopicPartition,
+        /// The leader epoch of the shard.
+        leader_epoch: LeaderEpoch,
+        /// The log end offset when loading started.
+        end: Offset,
+        /// The state that was rebuilt from the log.
+        stored: Arc<StoredShares>,
+    },
+    /// The share coordinator appended a batch of records. They are not committed yet.
+    Written {
+        /// The `__share_group_state` partition.
+        partition: TopicPartition,
+        /// The leader epoch in which the batch was appended.
+        leader_epoch: LeaderEpoch,
+        /// The first offset of the batch.
+        base_offset: Offset,
+        /// The records in the batch.
+        records: Arc<[ShareStateRecord]>,
+    },
+}
+
+/// What the leader of a share partition did.
+#[derive(Clone, Debug)]
+pub enum DeliveryAction {
+    /// It replaced its state, and with it all locks, by the share coordinator's.
+    Loaded(StateEpoch, StateWrite),
+    /// It changed records.
+    Changed(DeliveryChange),
+    /// It sent its changes to the share coordinator.
+    Writing(StateWrite),
+    /// The share coordinator confirmed that write, and the leader now has this start offset.
+    Stored(Offset),
+}
+
+/// One step of a leader's state machine.
+#[derive(Clone, Debug)]
+pub struct DeliveryChange {
+    /// The input.
+    pub cause: ChangeCause,
+    /// The new states of the records that it changed.
+    pub batches: Vec<StateBatch>,
+    /// The time on the leader's clock.
+    pub now: MonotonicMillis,
+    /// The group's settings at that time.
+    pub config: DeliveryConfig,
+}
+
+/// Why the records of a share partition changed.
+#[derive(Clone, Debug)]
+pub enum ChangeCause {
+    /// This member acquired them.
+    Fetch(Arc<str>),
+    /// The log has nothing to deliver at their offsets.
+    NoRecord {
+        /// Whether the group skips aborted records.
+        is_read_committed: bool,
+    },
+    /// This member acknowledged them.
+    Acknowledgement(Arc<str>, Acknowledgements),
+    /// Their locks expired.
+    Expiry,
+    /// The session of this member ended.
+    SessionEnd(Arc<str>),
+    /// The writer of dead letters is done with them.
+    DeadLetter,
+}
+
+impl ShareEvent {
+    /// Returns the partition that the broker leads, and its leader epoch.
+    pub fn leadership(&self) -> (TopicPartition, LeaderEpoch) {
+        match self {
+            Self::Leader(SharePartitionKey { tp: partition, .. }, leader_epoch, _)
+            | Self::Loaded { partition, leader_epoch, .. }
+            | Self::Written { partition, leader_epoch, .. } => (*partition, *leader_epoch),
+        }
+    }
+}
+
+impl Event for ShareEvent {
+    fn kind(&self) -> &'static str {
+        match self {
+            Self::Leader(.., DeliveryAction::Loaded(..)) => "share-partition-loaded",
+            Self::Leader(.., DeliveryAction::Changed(_)) => "share-partition-changed",
+            Self::Leader(.., DeliveryAction::Writing(_)) => "share-partition-writing",
+            Self::Leader(.., DeliveryAction::Stored(_)) => "share-partition-stored",
+            Self::Loaded { .. } => "share-state-loaded",
+            Self::Written { .. } => "share-state-written",
+        }
+    }
+
+    // The hash covers the states as appended batches and as responses.
+    fn digest(&self, into: &mut Digest) {
+        let (partition, leader_epoch) = self.leadership();
+        super::partition_and_epoch(into, &partition, leader_epoch);
+    }
+}

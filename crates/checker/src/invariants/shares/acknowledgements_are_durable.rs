@@ -1,0 +1,120 @@
+//! Pure. A member gets the confirmation of an accept or a reject only once it is stored, and from then on neither that
+//! leader nor a later one has the record available. A stored delivery count survives in the same way (KIP-932).
+//!
+//! A reset starts a new state epoch, to which earlier acknowledgements do not apply.
+
+use super::{LeaderCheck, LeaderStep};
+use crate::event::{AcknowledgeReply, ShareAction, ShareClientEvent};
+use crate::invariants::{AnyEvent, Invariant, Ledger};
+use crate::ledger::each_offset;
+use broker_event::{ChangeCause, DeliveryAction, DeliveryChange};
+use collections::SortedMap;
+use protocol::{
+    ids::{LeaderEpoch, Offset},
+    share::{AcknowledgeType, DeliveryState, SharePartitionKey, StateBatch, StateEpoch},
+};
+use shares::partition::StateWrite;
+
+pub const INVARIANT: Invariant = Invariant {
+    name: "acknowledgements_are_durable",
+    description: "181: after a confirmed accept or reject, no current leader delivers the record again",
+    ..Invariant::of_share_leaders::<AcknowledgementsAreDurable>()
+};
+
+/// What the share coordinator has confirmed to the leader of one epoch.
+#[derive(Default)]
+struct Confirmed {
+    start_offset: Offset,
+    records: SortedMap<Offset, StateBatch>,
+}
+
+#[derive(Default)]
+struct AcknowledgementsAreDurable {
+    confirmed: SortedMap<SharePartitionKey, SortedMap<(StateEpoch, LeaderEpoch), Confirmed>>,
+}
+
+impl Confirmed {
+    fn add(&mut self, write: &StateWrite) {
+        self.start_offset = self.start_offset.max(write.start_offset);
+        self.records.extend(each_offset(&write.batches).map(|(offset, batch)| (offset, *batch)));
+    }
+
+    fn has_ended_delivery(&self, offset: Offset) -> bool {
+        offset < self.start_offset || self.records.get(&offset).is_some_and(|it| it.state > DeliveryState::Acquired)
+    }
+
+    fn check_delivery(&self, offset: Offset, count: i16) -> Result<(), String> {
+        match self.records.get(&offset).map_or(0, |stored| stored.delivery_count) {
+            _ if self.has_ended_delivery(offset) => {
+                Err(format!("offset {offset} is stored as finished, and is delivered again"))
+            }
+            stored if count <= stored => {
+                Err(format!("offset {offset} has delivery count {count}, after {stored} was stored"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl LeaderCheck for AcknowledgementsAreDurable {
+    fn step(&mut self, LeaderStep { key, leader_epoch, leader, action, .. }: LeaderStep<'_>) -> Result<(), String> {
+        let by_epoch = self.confirmed.entry(key.clone()).or_default();
+        match (action, leader) {
+            (DeliveryAction::Loaded(state_epoch, stored), _) => {
+                by_epoch.entry((*state_epoch, leader_epoch)).or_default().add(stored)
+            }
+            (DeliveryAction::Stored(_), Some(leader)) => {
+                by_epoch.entry((leader.state_epoch, leader_epoch)).or_default().add(&leader.write)
+            }
+            (DeliveryAction::Changed(DeliveryChange { cause: ChangeCause::Fetch(_), batches, .. }), Some(leader)) => {
+                for (_, confirmed) in
+                    by_epoch.range((leader.state_epoch, LeaderEpoch(0))..=(leader.state_epoch, leader_epoch))
+                {
+                    each_offset(batches)
+                        .try_for_each(|(offset, batch)| confirmed.check_delivery(offset, batch.delivery_count))?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn other_event(&mut self, _ledger: &Ledger, event: AnyEvent<'_>) -> Result<(), String> {
+        let AnyEvent::ShareClient(ShareClientEvent { group, action, .. }) = event else { return Ok(()) };
+        let ShareAction::AcknowledgeCompleted { from, offsets, reply: AcknowledgeReply::Confirmed } = action else {
+            return Ok(());
+        };
+        let by_epoch =
+            self.confirmed.entry(SharePartitionKey { group_id: group.to_string(), tp: from.by_id() }).or_default();
+        let mut ended =
+            offsets.iter().filter(|(_, kind)| matches!(kind, AcknowledgeType::Accept | AcknowledgeType::Reject));
+        match ended.find(|(offset, _)| !by_epoch.values().any(|confirmed| confirmed.has_ended_delivery(**offset))) {
+            Some((offset, kind)) => {
+                Err(format!("{group}: {kind:?} of {from} offset {offset} is confirmed, but not stored"))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::shares::*;
+
+    #[test]
+    fn check_fails_when_later_leader_delivers_stored_record_without_reset() {
+        let accepted = || held(INVARIANT).accepted("a", 0);
+        assert!(accepted().share_loaded(1, 0).acquired("b", 0, 1).verdict.is_ok());
+        assert!(accepted().share_stored(1).share_loaded(2, 0).acquired("b", 0, 1).verdict.is_ok());
+        assert!(accepted().share_stored(1).share_loaded(1, 0).acquired("b", 0, 1).verdict.is_err());
+    }
+
+    #[test]
+    fn check_fails_when_accept_is_confirmed_before_it_is_stored() {
+        let (from, offsets) = (named_partition(), [(Offset(0), AcknowledgeType::Accept)].into());
+        let confirmed = ShareAction::AcknowledgeCompleted { from, offsets, reply: AcknowledgeReply::Confirmed };
+        assert!(held(INVARIANT).accepted("a", 0).share_stored(1).share_client(confirmed.clone()).verdict.is_ok());
+        assert!(held(INVARIANT).accepted("a", 0).share_client(confirmed).verdict.is_err());
+    }
+}

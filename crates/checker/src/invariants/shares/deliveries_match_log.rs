@@ -1,0 +1,48 @@
+//! Pure. A share consumer gets a record only from below the high watermark, never a marker, and with `read_committed`
+//! only once its transaction has committed. `one_value_per_offset` checks the contents.
+
+use crate::event::{ShareAction, ShareClientEvent, ShareDelivery};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::ledger::Visibility;
+
+pub const INVARIANT: Invariant = Invariant {
+    name: "deliveries_match_log",
+    description: "184: share consumers get only committed records that their isolation level admits",
+    ..Invariant::stateless(&[EventKind::Member], check)
+};
+
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    let AnyEvent::ShareClient(ShareClientEvent { group, action: ShareAction::Delivered(delivery), .. }) =
+        observed.event
+    else {
+        return Ok(());
+    };
+    let ShareDelivery { from, offset, is_read_committed, .. } = delivery;
+    if ledger.committed.get(&from.by_id()).is_none_or(|log| *offset >= log.highest_high_watermark) {
+        return Err(format!("{group} got {from} offset {offset}, which is not committed"));
+    }
+    match ledger.visibility(from.by_id(), *offset) {
+        Visibility::Visible => Ok(()),
+        Visibility::Undecided | Visibility::Aborted if !is_read_committed => Ok(()),
+        // The record, or the marker that committed it, may be lost.
+        _ if ledger.excuses_offsets_from(from.by_id(), *offset) => Ok(()),
+        visibility => Err(format!("{group} got {from} offset {offset}, which is {visibility:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::shares::*;
+
+    #[test]
+    fn check_fails_when_delivered_record_is_not_committed() {
+        let delivered = |offset| {
+            let (from, offset, broker) = (named_partition(), protocol::ids::Offset(offset), protocol::ids::BrokerId(1));
+            let delivery =
+                ShareDelivery { from, offset, tag: None, delivery_count: 1, broker, is_read_committed: true };
+            held(INVARIANT).share_client(ShareAction::Delivered(delivery)).verdict
+        };
+        assert!(delivered(1).is_ok() && delivered(2).is_err());
+    }
+}

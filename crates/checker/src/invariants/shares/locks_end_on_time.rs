@@ -1,0 +1,76 @@
+//! Pure. A lock ends when `share.record.lock.duration.ms` has passed or its holder's session ends, and at no other
+//! time. No acquisition extends the records in flight from beyond `share.partition.max.record.locks`.
+
+use super::{LeaderCheck, LeaderStep};
+use crate::{
+    invariants::{ExemptionScope, Invariant},
+    ledger::each_offset,
+};
+use broker_event::{ChangeCause, DeliveryAction};
+use collections::SortedSet;
+use protocol::ids::Offset;
+
+pub const INVARIANT: Invariant = Invariant {
+    name: "locks_end_on_time",
+    description: "187: a record lock lasts until its deadline or the end of its holder's session, and their number is bounded",
+    exempts: ExemptionScope::Nothing,
+    ..Invariant::of_share_leaders::<LocksEndOnTime>()
+};
+
+#[derive(Default)]
+struct LocksEndOnTime;
+
+impl LeaderCheck for LocksEndOnTime {
+    fn step(&mut self, LeaderStep { ledger, broker, leader, action, .. }: LeaderStep<'_>) -> Result<(), String> {
+        let (Some(leader), DeliveryAction::Changed(change)) = (leader, action) else { return Ok(()) };
+        let changed: SortedSet<Offset> = each_offset(&change.batches).map(|(offset, _)| offset).collect();
+        let (slack_ms, running_since) = (ledger.slack() / 1_000_000, ledger.health.running_since(broker));
+        for (offset, lock) in leader.records.iter().filter_map(|(offset, it)| Some((offset, it.lock.as_ref()?))) {
+            let (is_changed, is_due) = (changed.contains(offset), lock.deadline <= change.now);
+            let is_right = match &change.cause {
+                _ if lock.deadline.plus(slack_ms) < change.now && running_since < lock.since => false,
+                ChangeCause::Expiry => is_changed == is_due,
+                ChangeCause::SessionEnd(member_id) => is_changed == (lock.member_id == *member_id),
+                ChangeCause::Acknowledgement(..) => !(is_changed && is_due),
+                _ => true,
+            };
+            if !is_right {
+                let verb = if is_changed { "ends" } else { "keeps" };
+                return Err(format!(
+                    "{:?} at {} ms {verb} the lock of {} on offset {offset}, whose deadline is {} ms",
+                    change.cause, change.now, lock.member_id, lock.deadline
+                ));
+            }
+        }
+        let end = leader.records.keys().next_back().map_or(leader.start_offset, |last| last.plus(1));
+        let limit = leader.start_offset.plus(change.config.record_locks_max.into()).max(end);
+        match (&change.cause, change.batches.last()) {
+            (ChangeCause::Fetch(member_id), Some(last)) if last.first_offset >= limit => Err(format!(
+                "{member_id} acquired offset {}, although the locks end at offset {limit}",
+                last.first_offset
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::shares::*;
+
+    #[test]
+    fn check_fails_when_lock_ends_early_or_late() {
+        let expires = |seconds| held(INVARIANT).wait(seconds).changed(ChangeCause::Expiry, 0, Available, 1).verdict;
+        assert!(expires(30).is_ok() && expires(29).is_err() && expires(90).is_err());
+        let ends =
+            |member: &str| held(INVARIANT).changed(ChangeCause::SessionEnd(member.into()), 0, Available, 1).verdict;
+        assert!(ends("a").is_ok() && ends("b").is_err());
+    }
+
+    #[test]
+    fn check_fails_when_acquisition_begins_beyond_limit() {
+        assert!(held(INVARIANT).acquired("b", 99, 1).verdict.is_ok());
+        assert!(held(INVARIANT).acquired("b", 100, 1).verdict.is_err());
+    }
+}
