@@ -1,8 +1,8 @@
 //! `gregor log`: inspects the files of a log directory. It is read-only and needs no running server.
 
+mod coordinator_records;
 mod dump;
 mod indexes;
-mod transaction_log;
 
 use crate::output::CliError;
 use clap::Subcommand;
@@ -39,6 +39,9 @@ pub struct DumpArgs {
     /// Print every record, decoded as a record of __transaction_state
     #[arg(long)]
     pub transaction_log_decoder: bool,
+    /// Print every record, decoded as a record of __share_group_state
+    #[arg(long, conflicts_with = "transaction_log_decoder")]
+    pub share_group_state_decoder: bool,
     /// Print every record instead of only the batches
     #[arg(long)]
     pub deep_iteration: bool,

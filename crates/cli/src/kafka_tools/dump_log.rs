@@ -14,7 +14,6 @@ pub const TOOL: Tool = Tool {
     unsupported: &[
         ("--offsets-decoder", "use --print-data-log: __consumer_offsets records are not decoded"),
         ("--cluster-metadata-decoder", "use --print-data-log: the metadata log is not in Kafka's format"),
-        ("--share-group-state-decoder", "use --print-data-log: share groups are not supported"),
         ("--remote-log-metadata-decoder", "use --print-data-log: tiered storage is not supported"),
         ("--key-decoder-class", "use --print-data-log: keys are printed as text"),
         ("--value-decoder-class", "use --print-data-log: values are printed as text"),
@@ -28,6 +27,7 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::value(&["--files"], "FILE,..", "The files to dump: .log, .index, .timeindex, .txnindex or .snapshot."),
     OptionSpec::flag(&["--print-data-log"], "Also print the keys and values of records."),
     OptionSpec::flag(&["--transaction-log-decoder"], "Decode the records as those of __transaction_state."),
+    OptionSpec::flag(&["--share-group-state-decoder"], "Decode the records as those of __share_group_state."),
     OptionSpec::flag(&["--deep-iteration"], "Print each record of a batch."),
     OptionSpec::flag(&["--skip-record-metadata"], "Omit the offsets, timestamps and sizes of records."),
     OptionSpec::flag(&["--index-sanity-check"], "Run the index sanity check that the broker runs at startup."),
@@ -41,6 +41,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         files: files.split(',').map(|file| file.trim().into()).collect(),
         print_data_log: options.has("--print-data-log"),
         transaction_log_decoder: options.has("--transaction-log-decoder"),
+        share_group_state_decoder: options.has("--share-group-state-decoder"),
         deep_iteration: options.has("--deep-iteration"),
         skip_record_metadata: options.has("--skip-record-metadata"),
         index_sanity_check: options.has("--index-sanity-check"),

@@ -1,7 +1,7 @@
 //! `gregor log dump`: prints the same lines as `kafka-dump-log` (`DumpLogSegments`). For the control records of Kafka's
 //! metadata log, it prints the type but does not decode the value.
 
-use super::{DumpArgs, indexes, transaction_log};
+use super::{DumpArgs, coordinator_records, indexes};
 use crate::output::CliError;
 use protocol::{
     compression::Compression,
@@ -121,7 +121,11 @@ impl DumpArgs {
             if !is_valid {
                 problems.push(format!("Checksum mismatch in {display_path} at position {position}"));
             }
-            if self.deep_iteration || self.print_data_log || self.transaction_log_decoder {
+            if self.deep_iteration
+                || self.print_data_log
+                || self.transaction_log_decoder
+                || self.share_group_state_decoder
+            {
                 let decoded = records(&batch, BATCH_BYTES_MAX).unwrap_or_else(|error| {
                     problems
                         .push(format!("Cannot decode the records in {display_path} at position {position}: {error}"));
@@ -175,7 +179,9 @@ impl DumpArgs {
             }
         }
         if self.transaction_log_decoder && !header.is_control() {
-            line += &transaction_log::record_text(record);
+            line += &coordinator_records::transaction_text(record);
+        } else if self.share_group_state_decoder && !header.is_control() {
+            line += &coordinator_records::share_state_text(record);
         } else if self.print_data_log && !header.is_control() {
             for (label, bytes) in [("key", &record.key), ("payload", &record.value)] {
                 if let Some(bytes) = bytes {
