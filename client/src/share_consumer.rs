@@ -187,7 +187,7 @@ impl ShareConsumer {
         self.shared.member_id.clone()
     }
 
-    /// Changes `max.poll.records` for later fetches. Acquiring a record and not processing it costs one of its deliveries.
+    /// Changes `max.poll.records` for later fetches. A record that is acquired in vain loses one of its deliveries.
     pub fn set_max_poll_records(&self, count: usize) {
         self.shared.state.lock().deliveries.set_max_records(count);
     }

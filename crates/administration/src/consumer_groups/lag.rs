@@ -75,7 +75,8 @@ impl PartitionLag {
         self.committed.as_ref().map(|committed| committed.offset).or_else(|| self.share.as_ref()?.start_offset)
     }
 
-    /// Returns the offset from which the lag counts: [`Self::offset`], or else for a consumer group the log start offset.
+    /// Returns the offset from which the lag counts: [`Self::offset`], or else the log start offset. Only a
+    /// consumer group has that fallback.
     pub fn first_unread(&self) -> Option<Offset> {
         match self.offset() {
             // The two offsets are not looked up at the same moment.

@@ -63,6 +63,8 @@ pub struct ConsumeArgs {
     #[arg(long, value_enum, default_value = "classic", requires = "group")]
     protocol: GroupProtocolArg,
     /// Join this share group, whose members divide the records among them, and acknowledge those that are printed
+    ///
+    /// A new group reads only the records that follow its first fetch, unless it has share.auto.offset.reset=earliest.
     #[arg(long, value_name = "NAME")]
     #[arg(conflicts_with_all = ["group", "protocol", "partition", "exit", "from_offset", "from_time", "grep"])]
     share_group: Option<String>,

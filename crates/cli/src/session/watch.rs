@@ -4,7 +4,10 @@ use super::{ClusterTarget, PROBE_TIMEOUT, RETRY_PAUSE, Session, WaitNotice};
 use crate::{health, logging::announce, output::CliError};
 use administration::health::{ClusterHealth, LocalNodes, Problem, SurveyScope};
 use client::PartitionIndex;
-use protocol::{topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};
+use protocol::{
+    topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
+    transaction::TRANSACTION_STATE_TOPIC,
+};
 use runtime::time;
 use std::{
     sync::{
@@ -38,6 +41,8 @@ pub enum Dependency {
     Groups(Vec<String>, Access),
     /// It needs the coordinators of these transactional ids, or all if there are no ids.
     Transactions(Vec<String>, Access),
+    /// It needs the share coordinators of these keys. Without them, a leader responds as if it had no records.
+    SharePartitions(Vec<String>),
 }
 
 /// What a command does at a coordinator.
@@ -57,13 +62,14 @@ impl Dependency {
             Self::ChangeLog(topic, partition) => (topic.as_str(), Some(*partition), Vec::new()),
             Self::Groups(ids, _) => (OFFSETS_TOPIC, None, ids.clone()),
             Self::Transactions(ids, _) => (TRANSACTION_STATE_TOPIC, None, ids.clone()),
+            Self::SharePartitions(keys) => (SHARE_STATE_TOPIC, None, keys.clone()),
         };
         SurveyScope::Topic { name: name.to_owned(), partition, keys, needs_min_isr: !matches!(self, Self::Read(..)) }
     }
 
-    /// Describes a stall that has no known cause.
-    fn describe_stall(&self) -> String {
-        match self {
+    /// Describes a stall that has no known cause, unless the command may merely be idle.
+    fn describe_stall(&self) -> Option<String> {
+        Some(match self {
             Self::Brokers => "a broker has not responded yet".to_owned(),
             Self::Controller => "the controller has not confirmed the change yet".to_owned(),
             Self::Read(topic, _) => format!("a leader of topic {topic} has not responded yet"),
@@ -71,7 +77,8 @@ impl Dependency {
             Self::ChangeLog(topic, index) => format!("the leader of {topic}-{index} has not confirmed the change yet"),
             Self::Groups(..) => "the group is rebalancing, or its coordinator is not ready".to_owned(),
             Self::Transactions(..) => "the transaction coordinator is not ready".to_owned(),
-        }
+            Self::SharePartitions(_) => return None,
+        })
     }
 
     /// Returns what to append to the error of a command that is abandoned while its request is in flight.
@@ -82,7 +89,11 @@ impl Dependency {
             | Self::Groups(_, Access::Change)
             | Self::Transactions(_, Access::Change) => "; the change may still take effect",
             Self::Write(..) => "; the unacknowledged records may still be written",
-            Self::Brokers | Self::Read(..) | Self::Groups(_, Access::Read) | Self::Transactions(_, Access::Read) => "",
+            Self::Brokers
+            | Self::Read(..)
+            | Self::SharePartitions(_)
+            | Self::Groups(_, Access::Read)
+            | Self::Transactions(_, Access::Read) => "",
         }
     }
 }
@@ -206,7 +217,11 @@ impl Session {
                     _ if activity.waits_after() != position => break,
                     Some(problem) if position == Some(0) && is_final(&problem) => return problem,
                     Some(problem) => notice.show(problem.message),
-                    None if since.elapsed() >= UNEXPLAINED_STALL => notice.show(dependency.describe_stall()),
+                    None if since.elapsed() >= UNEXPLAINED_STALL => {
+                        if let Some(stall) = dependency.describe_stall() {
+                            notice.show(stall);
+                        }
+                    }
                     None => {}
                 }
                 let remaining = self.target.wait.and_then(|wait| wait.checked_sub(since.elapsed()));

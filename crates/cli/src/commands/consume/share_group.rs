@@ -8,7 +8,8 @@ use crate::{
     session::{Access, Activity, Dependency, Session},
     share_reader::ShareReader,
 };
-use client::AcknowledgeType;
+use client::{AcknowledgeType, PartitionIndex};
+use protocol::{ids::TopicPartition, share::SharePartitionKey};
 use runtime::task;
 
 /// The acknowledgement of each printed record.
@@ -36,6 +37,15 @@ impl ConsumeArgs {
         )))
     }
 
+    async fn share_partitions(&self, session: &Session, group: &str) -> Result<Dependency, CliError> {
+        let topic = session.cluster.topic(&self.topic, session.timeout).await?;
+        let key = |index: &PartitionIndex| {
+            let tp = TopicPartition { topic_id: topic.topic_id, partition: *index };
+            SharePartitionKey { group_id: group.to_owned(), tp }.to_string()
+        };
+        Ok(Dependency::SharePartitions(topic.partitions.keys().map(key).collect()))
+    }
+
     /// Consumes until the record limit or a termination signal.
     pub(super) async fn consume_in_share_group(&self, session: &Session, group: &str) -> Result<(), CliError> {
         let kind = match self.acknowledge {
@@ -43,12 +53,14 @@ impl ConsumeArgs {
             AcknowledgeArg::Release => AcknowledgeType::Release,
             AcknowledgeArg::Reject => AcknowledgeType::Reject,
         };
+        let state = session.watch(self.dependency(), self.share_partitions(session, group)).await?;
         let mut printer = RecordPrinter::new(self, session, None)?;
         let options = ShareReader::options(group, self.max_records.is_some());
         let reader = ShareReader::new(session.cluster.clone(), options, &self.topic, kind);
-        let (joining, fetching) = (Activity::default(), Activity::default());
+        let (joining, fetching, loading) = (Activity::default(), Activity::default(), Activity::default());
         let work = async {
             let (mut is_member, mut is_served) = (Condition::new(&joining), Condition::new(&fetching));
+            let mut has_delivered = Condition::new(&loading);
             let mut remaining = self.max_records.unwrap_or(u64::MAX);
             while remaining > 0 {
                 let records = reader.poll(remaining).await?;
@@ -56,6 +68,9 @@ impl ConsumeArgs {
                 let assignment = reader.consumer.assignment();
                 is_member.set(!assignment.is_empty());
                 is_served.set(!records.is_empty() || assignment.iter().all(|tp| has_connection(session, tp)));
+                if !records.is_empty() {
+                    has_delivered.set(true);
+                }
                 printer.print_deliveries(&records)?;
                 reader.acknowledge(&records).await?;
                 remaining -= records.len() as u64;
@@ -63,7 +78,7 @@ impl ConsumeArgs {
             Ok(())
         };
         let (leaders, coordinator) = (self.dependency(), Dependency::Groups(vec![group.to_owned()], Access::Read));
-        let work = session.watch_stream(&leaders, &fetching, work);
+        let work = session.watch_stream(&leaders, &fetching, session.watch_stream(&state, &loading, work));
         let result = runtime::select! {
             result = session.watch_stream(&coordinator, &joining, work) => result,
             result = task::termination_requested() => result.map_err(CliError::from),

@@ -1,4 +1,4 @@
-//! `gregor group reset-offsets`: resets the committed offsets of a consumer group, or the start offsets of a share group.
+//! `gregor group reset-offsets`: resets the offsets of a consumer group or a share group.
 
 use crate::{
     output::{self, CliError, OutputFormat},
