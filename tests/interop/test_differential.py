@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from differential import examples, waits  # noqa: F401 (they fill SCRIPTS)
+from differential import examples, nodes, share_delivery, share_groups, waits  # noqa: F401 (they fill SCRIPTS)
 from differential.cluster import start_clusters
 from differential.comparison import KnownDifference, compare, load_known_differences
 from differential.coverage import Coverage
@@ -90,7 +90,7 @@ def test_comparison_fails_when_only_gregor_has_changed(clusters, check):
 
 
 def normalize(*responses):
-    normalizer = Normalizer(SimpleNamespace(ports={1: 9092}), "s1-")
+    normalizer = Normalizer(SimpleNamespace(ports={1: 9092}, directory="data"), "s1-")
     return [normalizer.normalize(number, "Any", response) for number, response in enumerate(responses)]
 
 

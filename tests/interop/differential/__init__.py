@@ -4,5 +4,6 @@ From the bottom: `codec` and `batches` read and write the wire format, and `clus
 `normalization` removes ids, times and placement from a response, and `comparison` finds the fields that still differ
 and looks them up in `differences.toml`. `pair` does all that for one request. `sequence` draws random requests from
 `topics`, `configs`, `producers`, `fetches`, `access`, `groups` and the two kinds of members, and `coverage` counts what
-they reach. `waits` and `examples` are each a set of fixed requests, written with the steps of `script`.
+they reach. `waits`, `examples` and `nodes` are each a set of fixed requests, written with the steps of `script`;
+`share_groups` and `share_delivery` also use those of `share_steps`.
 """

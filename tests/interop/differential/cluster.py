@@ -19,6 +19,7 @@ PATIENCE = 90
 NEVER_MS = 1_800_000
 #: The topic whose config `await_metadata` changes.
 BARRIER = "barrier"
+SHARE_STATE = "__share_group_state"
 TOPIC_RESOURCE = 2
 
 PROPERTIES = {
@@ -31,6 +32,12 @@ PROPERTIES = {
     "transaction.state.log.num.partitions": 2,
     "transaction.state.log.replication.factor": 2,
     "transaction.state.log.min.isr": 1,
+    # The partition of a share partition's state depends on the topic id, which the clusters do not have in common.
+    "share.coordinator.state.topic.num.partitions": 1,
+    "share.coordinator.state.topic.replication.factor": 2,
+    "share.coordinator.state.topic.min.isr": 1,
+    "group.share.max.size": 3,
+    "group.share.min.record.lock.duration.ms": 1000,
     # Nothing happens because time passes, or because a broker is slow or paused.
     "auto.leader.rebalance.enable": "false",
     "broker.session.timeout.ms": NEVER_MS,
@@ -40,6 +47,13 @@ PROPERTIES = {
     "transaction.max.timeout.ms": NEVER_MS,
     "group.consumer.session.timeout.ms": NEVER_MS,
     "group.consumer.max.session.timeout.ms": NEVER_MS,
+    "group.share.session.timeout.ms": NEVER_MS,
+    "group.share.max.session.timeout.ms": NEVER_MS,
+    "group.share.record.lock.duration.ms": NEVER_MS,
+    "group.share.max.record.lock.duration.ms": NEVER_MS,
+    "share.coordinator.write.timeout.ms": NEVER_MS,
+    "group.share.assignment.interval.ms": 0,
+    "group.share.assignor.offload.enable": "false",
     "group.initial.rebalance.delay.ms": 0,
     "group.consumer.assignment.interval.ms": 0,
     "group.consumer.assignor.offload.enable": "false",
@@ -145,8 +159,9 @@ class Cluster:
             "Assignments": [{"PartitionIndex": 0, "BrokerIds": [1, 2]}, {"PartitionIndex": 1, "BrokerIds": [2, 1]}],
             "Configs": [{"Name": "cleanup.policy", "Value": "compact"}],
         }
-        names = BARRIER, "__consumer_offsets", "__transaction_state"
-        created = self.call(1, "CreateTopics", 7, Topics=[topic | {"Name": name} for name in names])
+        topics = [topic | {"Name": name} for name in (BARRIER, "__consumer_offsets", "__transaction_state")]
+        topics.append(topic | {"Name": SHARE_STATE, "Assignments": topic["Assignments"][:1], "Configs": []})
+        created = self.call(1, "CreateTopics", 7, Topics=topics)
         assert not any(it["ErrorCode"] for it in created["Topics"]), created
         self.await_metadata()
         self.await_coordinators()
@@ -166,6 +181,11 @@ class Cluster:
 
     def release(self, broker, connection):
         self.idle_connections[broker].append(connection)
+
+    def disconnect(self, broker):
+        """Closes the connections on which no request waits, and with them their share sessions."""
+        while self.idle_connections[broker]:
+            self.idle_connections[broker].pop().close()
 
     def call(self, broker, api, version, **body):
         """Sends a request to this cluster alone."""

@@ -1,6 +1,9 @@
 """Scripts for the known differences that the sequences avoid, because they would end there, or reach too rarely."""
 
+import itertools
+
 from .cluster import NEVER_MS, Cluster
+from .codec import NO_UUID
 from .groups import CLASSIC, Member
 from .script import script
 
@@ -128,7 +131,7 @@ def offset_is_pending(s):
             s.pair.call("OffsetFetch", wanted | {"Groups": [wanted], "RequireStable": True}, version=version)
 
     def commit(index):
-        return {"GroupId": s.group, "Topics": [{"Name": s.topic, "Partitions": [{"PartitionIndex": index}]}]}
+        return {"GroupId": s.group, "Topics": s.topics("Partitions", index)}
 
     s.add_partition()
     s.succeed("TxnOffsetCommit", s.transactional_producer() | commit(0))
@@ -198,3 +201,22 @@ def names_are_repeated(s):
 def unknown_broker_key_is_set(s):
     resource = {"ResourceType": 4, "ResourceName": "1", "Configs": [{"Name": "no.such.key", "Value": "1"}]}
     s.succeed("IncrementalAlterConfigs", {"Resources": [resource], "ValidateOnly": True})
+
+
+@script
+def offsets_outlive_their_topic_id(s):
+    def commit_and_fetch(topic_id):
+        topic = {"Name": s.topic, "TopicId": topic_id, "PartitionIndexes": [0]}
+        for version, topics in itertools.product((9, 10), ([topic], None)):
+            s.pair.call("OffsetFetch", {"Groups": [{"GroupId": s.group, "Topics": topics}]}, version=version)
+        body = {"GroupId": s.group, "Topics": [topic | {"Partitions": [{"CommittedOffset": 1}]}]}
+        s.pair.call("OffsetCommit", body)
+        s.pair.call("TxnOffsetCommit", producer | body)
+
+    producer = s.transactional_producer()
+    s.succeed(*s.commit(), version=9)
+    commit_and_fetch(s.topic_id)
+    s.delete_topic()
+    new_id = s.create_topic(s.topic)
+    for topic_id in s.topic_id, NO_UUID, new_id, new_id:
+        commit_and_fetch(topic_id)

@@ -99,7 +99,7 @@ class Groups:
         """Commits an offset that stays. Kafka keeps a group whose only offsets are aborted or rejected."""
         if not group.is_anchored and not group.members:
             body = {"GroupId": group.name, "Topics": [{"Name": BARRIER, "Partitions": [{"PartitionIndex": 0}]}]}
-            self.g.call("OffsetCommit", body, self.g.coordinator(GROUP, group.name))
+            self.g.call("OffsetCommit", body, self.g.coordinator(GROUP, group.name), version=9)
             group.is_anchored = True
 
     @action(4)

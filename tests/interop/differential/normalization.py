@@ -24,13 +24,15 @@ GENERATED_MEMBER_ID = re.compile(r"((?P<prefix>.*)-)?[0-9a-f]{8}(-[0-9a-f]{4}){3
 #: The fields with a `ConsumerProtocolAssignment`, in which a coordinator lists the topics in any order.
 ASSIGNMENT_FIELDS = {"Assignment", "MemberAssignment"}
 TIME_FIELDS = {"Timestamp", "MaxTimestamp", "LastTimestamp", "LogAppendTimeMs", "TransactionStartTimeMs"}
+#: The fields that depend on the machine, or on the number of records in the metadata log.
+COUNTERS = {"UsableBytes", "FinalizedFeaturesEpoch"}
 #: The arrays whose order has a meaning. All others are sorted.
-ORDERED = {"ReplicaNodes", "Replicas", "Synonyms", "Records", "Contents", "Headers"}
+ORDERED = {"ReplicaNodes", "Replicas", "Synonyms", "Records", "Contents", "Headers", "AcquiredRecords"}
 #: The fields that identify an element of an array.
 KEYS = (
     *("Name", "Topic", "TopicId", "GroupId", "TransactionalId", "MemberId", "ResourceName", "ResourceType", "Key"),
     *("PartitionIndex", "Partition", "PartitionId", "Index", "NodeId", "BrokerId", "ProducerId", "BatchIndex"),
-    *("FirstOffset", "EntityType"),
+    *("FirstOffset", "EntityType", "TopicName", "ApiKey"),
 )
 #: A name that belongs to one sequence or script. A listing also has the names that earlier ones have left behind.
 SCOPE = re.compile(r"s\d+-")
@@ -54,7 +56,7 @@ class Normalizer:
 
     def __init__(self, cluster, scope):
         self.brokers_by_port = {port: broker for broker, port in cluster.ports.items()}
-        self.scope = scope
+        self.scope, self.directory = scope, str(cluster.directory)
         self.start_ms = int(1000 * time.time())
         self.aliases, self.ids = {}, {}
         self.request_number, self.counts = 0, Counter()
@@ -90,6 +92,8 @@ class Normalizer:
     def field(self, name, value, struct):
         if name == "Records" and value is not None:
             value = decode_batches(value)
+        if name == "AcquiredRecords" or name == "StateBatches":
+            value = merge_ranges(value)
         if isinstance(value, dict):
             return self.struct(value)
         if isinstance(value, list):
@@ -108,6 +112,11 @@ class Normalizer:
             return f"port of broker {self.brokers_by_port[value]}"
         if name == "ControllerId" and value in BROKERS:
             return "a broker"
+        if name == "LogDir":
+            self.ids[value.removeprefix(self.directory)] = value
+            return value.removeprefix(self.directory)
+        if name in COUNTERS and value > 0:
+            return "positive"
         return value
 
     def array(self, name, elements):
@@ -117,7 +126,7 @@ class Normalizer:
         return elements if name in ORDERED else sorted(elements)
 
     def is_in_scope(self, element):
-        scope = SCOPE.match(key_of(element))
+        scope = SCOPE.search(key_of(element))
         return not scope or scope[0] == self.scope
 
     def alias(self, kind, id, label):
@@ -134,6 +143,16 @@ def merge_topics(topics):
     for topic in topics:
         merged.setdefault(key_of(topic), topic | {"Partitions": []})["Partitions"].extend(topic["Partitions"])
     return list(merged.values())
+
+
+def merge_ranges(ranges):
+    """Joins adjacent ranges of offsets that agree in all other fields. Where a broker divides them has no meaning."""
+    merged = []
+    for it in ranges:
+        if merged and it == merged[-1] | {"FirstOffset": merged[-1]["LastOffset"] + 1, "LastOffset": it["LastOffset"]}:
+            it = it | {"FirstOffset": merged.pop()["FirstOffset"]}
+        merged.append(it)
+    return merged
 
 
 def decode_assignment(data):

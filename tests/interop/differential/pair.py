@@ -9,9 +9,9 @@ from .comparison import CONNECTION, compare
 from .coverage import outcomes
 from .normalization import Normalizer
 
-METADATA_CHANGES = re.compile(r"(Create|Delete)(Topics|Partitions|Acls)|.*Alter.*|ElectLeaders")
+METADATA_CHANGES = re.compile(r"(Create|Delete)(Topics|Partitions|Acls)|.*Alter.*|ElectLeaders|UpdateFeatures")
 READS = re.compile(r".*Describe.*|List.*|Metadata|Fetch|OffsetFetch|OffsetForLeaderEpoch|FindCoordinator")
-GROUPS = re.compile(r".*Group.*|Heartbeat|.*Offset(Commit|Fetch|Delete)")
+GROUPS = re.compile(r".*Group.*|Share.*|Heartbeat|.*Offset(Commit|Fetch|Delete)")
 #: The APIs whose later versions are only for brokers.
 CLIENT_VERSIONS = {"AddPartitionsToTxn": "0-3"}
 HISTORY_MAX = 40

@@ -212,7 +212,7 @@ class Producers:
         body = (
             self.identity(producer) | self.groups.commit_fields(group) | {"TransactionalId": producer.transactional_id}
         )
-        version = 5 if producer.protocol == 2 else g.version("TxnOffsetCommit", last=4)
+        version = g.version("TxnOffsetCommit", **{"first": 5} if producer.protocol == 2 else {"last": 4})
         g.call("TxnOffsetCommit", body, g.usually_coordinator(GROUP, group.name), version)
         producer.added.append(group.name)
         self.groups.anchor(group)

@@ -41,11 +41,15 @@ class Script:
         self.pair, self.cleanup = pair, cleanup
         self.time_ms = 1000 * int(time.time() - 60)
         self.topic = pair.scope + "topic"
-        topic = {"Name": self.topic, "NumPartitions": -1, "ReplicationFactor": -1}
-        topic["Assignments"] = [{"PartitionIndex": 0, "BrokerIds": [1, 2]}]
-        self.topic_id = self.succeed("CreateTopics", {"Topics": [topic]})["Topics"][0]["TopicId"]
+        self.topic_id = self.create_topic(self.topic)
         self.succeed(*self.produce(count=3))
         self.group = self.key_of_broker_1(GROUP)
+
+    def create_topic(self, name, configs=()):
+        """Creates a topic with one partition, and returns its id."""
+        topic = {"Name": name, "NumPartitions": -1, "ReplicationFactor": -1, "Configs": list(configs)}
+        topic["Assignments"] = [{"PartitionIndex": 0, "BrokerIds": [1, 2]}]
+        return self.succeed("CreateTopics", {"Topics": [topic]})["Topics"][0]["TopicId"]
 
     def key_of_broker_1(self, key_type):
         keys = [f"{self.pair.scope}key{n}" for n in range(2)]
@@ -74,9 +78,10 @@ class Script:
         assert outcomes(response) == [outcome], response
         return response
 
-    def topics(self, array, **partition):
-        partition |= dict.fromkeys(["Index", "Partition", "PartitionIndex"], 0)
-        return [{"Name": self.topic, "Topic": self.topic, "TopicId": self.topic_id, array: [partition]}]
+    def topics(self, array, index=0, **partition):
+        partition |= dict.fromkeys(["Index", "Partition", "PartitionIndex"], index)
+        names = dict.fromkeys(["Name", "Topic", "TopicName"], self.topic)
+        return [names | {"TopicId": self.topic_id, array: [partition]}]
 
     def batch(self, count=1, key=b"key", **header):
         return Batch(count * [(self.time_ms, key, b"value")], header=header)
@@ -138,13 +143,13 @@ class Script:
         self.reassign(list(replicas), topic)
         self.succeed("ElectLeaders", {"TopicPartitions": [{"Topic": topic or self.topic, "Partitions": [0]}]})
 
-    def move_coordinator(self):
+    def move_coordinator(self, topic=OFFSETS):
         def move_back():
             self.resume_follower()
-            self.move_leader((1, 2), OFFSETS)
+            self.move_leader((1, 2), topic)
             self.pair.each(Cluster.await_coordinators)
 
-        self.move_leader(topic=OFFSETS)
+        self.move_leader(topic=topic)
         self.cleanup.callback(move_back)
 
     def pause_follower(self):

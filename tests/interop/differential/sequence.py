@@ -41,6 +41,6 @@ def delete_topics(pair):
     """Deletes the topics that a sequence or a script has left, so that the next one cannot affect them."""
     for cluster in pair.clusters:
         names = [it["Name"] for it in cluster.call(1, "Metadata", 1, Topics=None)["Topics"]]
-        ours = [name for name in names if name.startswith(pair.scope)]
+        ours = [name for name in names if pair.scope in name]
         cluster.call(1, "DeleteTopics", 5, TopicNames=ours, TimeoutMs=NEVER_MS)
         cluster.await_metadata()

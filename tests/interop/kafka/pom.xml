@@ -3,8 +3,8 @@
   <groupId>gregor</groupId>
   <artifactId>kafka-tools-for-interop</artifactId>
   <version>1</version>
-  <!-- KAFKA_VERSION replaces kafka.version. The connectors were not published as 4.4.0. -->
-  <properties><kafka.version>4.3.1</kafka.version><connectors.version>4.3.1</connectors.version></properties>
+  <!-- The connectors were not published as 4.4.0. -->
+  <properties><kafka.version>4.4.0</kafka.version><connectors.version>4.3.1</connectors.version></properties>
   <dependencies>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>${kafka.version}</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>${kafka.version}</version></dependency>

@@ -213,6 +213,30 @@ func (f *fixture) joinConsumerGroup() {
 	}))
 }
 
+func (f *fixture) joinShareGroup() {
+	check(retry(func() error {
+		response := f.do(kmsg.ShareGroupHeartbeat, 1, joinShareGroup).(*kmsg.ShareGroupHeartbeatResponse)
+		if response.Assignment == nil || len(response.Assignment.TopicPartitions) == 0 {
+			return errors.New("the member has no assignment")
+		}
+		return nil
+	}))
+}
+
+// acquireRecord opens a share session, and sets the variable `held` to an offset that its member holds.
+func (f *fixture) acquireRecord() {
+	check(retry(func() error {
+		f.do(kmsg.Produce, 9, produceBatch)
+		response := f.do(kmsg.ShareFetch, 2, `{GroupID: "s", MemberID: "m", MaxWaitMillis: 500, MaxRecords: 1,
+			BatchSize: 1, Topics: [{TopicID: $topicID, Partitions: [{}]}]}`).(*kmsg.ShareFetchResponse)
+		if len(response.Topics) == 0 || len(response.Topics[0].Partitions[0].AcquiredRecords) == 0 {
+			return errors.New("the member has acquired no record")
+		}
+		f.variables["held"] = fmt.Sprint(response.Topics[0].Partitions[0].AcquiredRecords[0].FirstOffset)
+		return nil
+	}))
+}
+
 func aclJSON(user, acl string) string {
 	fields := append(strings.Fields(acl), "kafka-cluster")
 	return fmt.Sprintf(`{Principal: "User:%s", Host: "*", PermissionType: %q, Operation: %q, ResourceType: %q,
@@ -232,6 +256,7 @@ func newFixture(address string) *fixture {
 	f.ensureTopic("t", "topicID") // The broker applies the ACLs before it applies the topic.
 	f.do(kmsg.FindCoordinator, 3, `{CoordinatorKey: "g"}`)
 	f.do(kmsg.FindCoordinator, 3, `{CoordinatorKey: "x", CoordinatorType: 1}`)
+	f.do(kmsg.FindCoordinator, 6, findShareCoordinator)
 	f.commitOffset("g")
 	f.initProducer()
 	logDirs := f.do(kmsg.DescribeLogDirs, 4, `{}`).(*kmsg.DescribeLogDirsResponse)

@@ -27,21 +27,27 @@ const (
 	fetchPartitions  = `Partitions: [{CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, LogStartOffset: -1,
 		PartitionMaxBytes: 1000, HighWatermark: 9223372036854775807}]`
 	fetchTopics       = `Topics: [{Topic: "t", TopicID: $topicID, ` + fetchPartitions + `}]`
-	committedOffsets  = `Topics: [{Topic: "t", Partitions: [{LeaderEpoch: -1}]}]`
+	committedOffsets  = `Topics: [{Topic: "t", TopicID: $topicID, Partitions: [{LeaderEpoch: -1}]}]`
 	joinConsumerGroup = `{Group: "c", MemberID: "AAAAAAAAAAAAAAAAAAAAAQ", RebalanceTimeoutMillis: 60000,
 		SubscribedTopicNames: ["t"], Topics: []}`
-	createTopic = `{ValidateOnly: true, Topics: [{Topic: "new", NumPartitions: 1, ReplicationFactor: 1}]}`
-	endOffsets  = `{ReplicaID: -1, Topics: [{Topic: "t", Partitions: [{CurrentLeaderEpoch: -1}]}]}`
-	markers     = `{Markers: [{ProducerID: 999999, ` + partitionZero + `}]}`
-	topicConfig = `{ValidateOnly: true, Resources: [{ResourceType: "TOPIC", ResourceName: "t",
+	produceBatch = `{Acks: -1, Topics: [{Topic: "t", TopicID: $topicID, Partitions: [{Records: "$batch"}]}]}`
+	createTopic  = `{ValidateOnly: true, Topics: [{Topic: "new", NumPartitions: 1, ReplicationFactor: 1}]}`
+	endOffsets   = `{ReplicaID: -1, Topics: [{Topic: "t", Partitions: [{CurrentLeaderEpoch: -1}]}]}`
+	markers      = `{Markers: [{ProducerID: 999999, ` + partitionZero + `}]}`
+	topicConfig  = `{ValidateOnly: true, Resources: [{ResourceType: "TOPIC", ResourceName: "t",
 		Configs: [{Name: "retention.ms", Value: "86400000"}]}]}`
 	brokerConfig = `{ValidateOnly: true, Resources: [{ResourceType: "BROKER", ResourceName: "1",
 		Configs: [{Name: "message.max.bytes", Value: "2000000"}]}]}`
+	joinShareGroup       = `{GroupID: "s", MemberID: "m", SubscribedTopicNames: ["t"]}`
+	resetShareGroup      = `{GroupID: "empty", Topics: [{Topic: "t", Partitions: [{}]}]}`
+	findShareCoordinator = `{CoordinatorType: 2, CoordinatorKeys: ["s:AAAAAAAAAAAAAAAAAAALrQ:0"]}`
+	shareState           = `{GroupID: "state", Topics: [{TopicID: $topicID, Partitions: [{}]}]}`
+	acceptRecord         = `{GroupID: "s", MemberID: "m", ShareSessionEpoch: 1, Topics: [{TopicID: $topicID,
+		Partitions: [{AcknowledgementBatches: [{FirstOffset: $held, LastOffset: $held, AcknowledgeTypes: [1]}]}]}]}`
 )
 
 var apiRequests = []apiRequest{
-	{key: kmsg.Produce, needs: "WRITE TOPIC t",
-		body: `{Acks: -1, Topics: [{Topic: "t", TopicID: $topicID, Partitions: [{Records: "$batch"}]}]}`},
+	{key: kmsg.Produce, needs: "WRITE TOPIC t", body: produceBatch},
 	{key: kmsg.Produce, variant: "to an unknown topic", needs: "WRITE TOPIC unknown", until: 12,
 		body: `{Acks: -1, Topics: [{Topic: "unknown", Partitions: [{Records: "$batch"}]}]}`},
 	{key: kmsg.Produce, variant: "in a transaction", needs: "WRITE TOPIC t, WRITE TRANSACTIONAL_ID x",
@@ -66,13 +72,16 @@ var apiRequests = []apiRequest{
 		IncludeClusterAuthorizedOperations: true}`},
 	{key: kmsg.OffsetCommit, needs: "READ GROUP g, READ TOPIC t", body: `{Group: "g", ` + committedOffsets + `}`},
 	{key: kmsg.OffsetFetch, needs: "DESCRIBE GROUP g, DESCRIBE TOPIC t",
-		body: `{Group: "g", ` + partitionZero + `, Groups: [{Group: "g", MemberEpoch: -1, ` + partitionZero + `}]}`},
+		body: `{Group: "g", ` + partitionZero + `, Groups: [{Group: "g", MemberEpoch: -1,
+		Topics: [{Topic: "t", TopicID: $topicID, Partitions: [0]}]}]}`},
 	{key: kmsg.OffsetFetch, variant: "of all topics", needs: "DESCRIBE GROUP g, DESCRIBE TOPIC t", since: 2,
 		shown: "Topic", body: `{Group: "g", Groups: [{Group: "g", MemberEpoch: -1}]}`},
 	{key: kmsg.FindCoordinator, variant: "of a group", needs: "DESCRIBE GROUP g",
 		body: `{CoordinatorKey: "g", CoordinatorKeys: ["g"]}`},
 	{key: kmsg.FindCoordinator, variant: "of a transaction", needs: "DESCRIBE TRANSACTIONAL_ID x", since: 1,
 		body: `{CoordinatorType: 1, CoordinatorKey: "x", CoordinatorKeys: ["x"]}`},
+	{key: kmsg.FindCoordinator, variant: "of a share partition", needs: "CLUSTER_ACTION CLUSTER", since: 6,
+		body: findShareCoordinator},
 	{key: kmsg.JoinGroup, needs: "READ GROUP g", body: `{Group: "g", MemberID: "unknown", SessionTimeoutMillis: 30000,
 		ProtocolType: "consumer", Protocols: [{Name: "range"}]}`},
 	{key: kmsg.Heartbeat, needs: "READ GROUP g", body: `{Group: "g", MemberID: "unknown"}`},
@@ -176,4 +185,25 @@ var apiRequests = []apiRequest{
 	{key: kmsg.AddRaftVoter, needs: "ALTER CLUSTER", body: `{TimeoutMillis: 5000, VoterID: 7, VoterDirectoryID: $topicID,
 		Listeners: [{Name: "CONTROLLER", Host: "localhost", Port: 1}]}`},
 	{key: kmsg.RemoveRaftVoter, needs: "ALTER CLUSTER", body: `{VoterID: 7, VoterDirectoryID: $topicID}`},
+	{key: kmsg.UnregisterController, needs: "ALTER CLUSTER", body: `{ControllerID: 7}`},
+	{key: kmsg.ShareGroupHeartbeat, needs: "READ GROUP s, DESCRIBE TOPIC t", body: joinShareGroup},
+	{key: kmsg.ShareGroupDescribe, needs: "DESCRIBE GROUP s, DESCRIBE TOPIC t", shown: "Topic",
+		prepare: (*fixture).joinShareGroup, body: `{GroupIDs: ["s"]}`},
+	{key: kmsg.ShareFetch, needs: "READ GROUP s, READ TOPIC t", shown: "AcknowledgeErrorCode",
+		prepare: (*fixture).acquireRecord, body: acceptRecord},
+	{key: kmsg.ShareAcknowledge, needs: "READ GROUP s, READ TOPIC t", prepare: (*fixture).acquireRecord,
+		body: acceptRecord},
+	{key: kmsg.InitializeShareGroupState, needs: "CLUSTER_ACTION CLUSTER", body: shareState},
+	{key: kmsg.ReadShareGroupState, needs: "CLUSTER_ACTION CLUSTER", body: shareState},
+	{key: kmsg.WriteShareGroupState, needs: "CLUSTER_ACTION CLUSTER", body: shareState},
+	{key: kmsg.DeleteShareGroupState, needs: "CLUSTER_ACTION CLUSTER", body: shareState},
+	{key: kmsg.ReadShareGroupStateSummary, needs: "CLUSTER_ACTION CLUSTER", body: shareState},
+	{key: kmsg.DescribeShareGroupOffsets, needs: "DESCRIBE GROUP s, DESCRIBE TOPIC t",
+		body: `{Groups: [{GroupID: "s", ` + partitionZero + `}]}`},
+	{key: kmsg.DescribeShareGroupOffsets, variant: "of all topics", needs: "DESCRIBE GROUP s, DESCRIBE TOPIC t",
+		shown: "Topic", body: `{Groups: [{GroupID: "s"}]}`},
+	{key: kmsg.AlterShareGroupOffsets, needs: "READ GROUP empty, READ TOPIC t", body: resetShareGroup},
+	{key: kmsg.DeleteShareGroupOffsets, needs: "DELETE GROUP empty, READ TOPIC t",
+		prepare: func(f *fixture) { f.do(kmsg.AlterShareGroupOffsets, 0, resetShareGroup) },
+		body:    `{GroupID: "empty", Topics: [{Topic: "t"}]}`},
 }
