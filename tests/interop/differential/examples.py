@@ -51,6 +51,15 @@ def batch_is_retried_after_its_transaction(s):
 
 
 @script
+def first_batch_of_partition_skips_sequence_numbers(s):
+    s.add_partition()
+    producer = s.succeed("InitProducerId", {"TransactionalId": None})
+    api, body = s.produce(ProducerId=producer["ProducerId"], ProducerEpoch=0, BaseSequence=5)
+    body["TopicData"][0]["PartitionData"][0]["Index"] = 1
+    s.pair.call(api, body)
+
+
+@script
 def fenced_producer_continues(s):
     producer = s.transactional_producer()
     s.succeed(*s.produce_in_transaction(producer))
