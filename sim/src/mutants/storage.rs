@@ -161,7 +161,7 @@ pub const ALL: &[Mutant] = &[
         name: "missing-log-is-clean",
         source: "KIP-858, KIP-966",
         about: "a broker that returns without the source directory of a move claims that its logs are complete",
-        expected: &["leader_is_complete", "leader_has_directory", "crashed_replica_is_ineligible"],
+        expected: &["isr_covers_high_watermark"],
         seeds_max: 4000,
     },
     Mutant {

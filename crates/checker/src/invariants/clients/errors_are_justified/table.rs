@@ -98,7 +98,14 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     (&[E::OffsetNotAvailable], &[NotLeading, NotCommitting]),
     (
         &[E::UnknownTopicOrPartition, E::UnknownTopicId, E::InconsistentTopicId],
-        &[NoSuchTopic, AnswerOf(&[api::DELETE_SHARE_GROUP_OFFSETS]), BrokerDisturbed, RestoredMetadata],
+        &[
+            NoSuchTopic,
+            AnswerOf(&[api::DELETE_SHARE_GROUP_OFFSETS]),
+            BrokerDisturbed,
+            ShareStateReplaced,
+            RestoredMetadata,
+            LostShareState,
+        ],
     ),
     (
         &[E::NotEnoughReplicas],
@@ -185,7 +192,6 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     // Share groups. `one_holder` checks which acknowledgements a leader applies.
     (&[E::ShareSessionNotFound, E::InvalidShareSessionEpoch], &[AnswerOf(&[api::SHARE_FETCH, api::SHARE_ACKNOWLEDGE])]),
     (&[E::InvalidRecordState], &[AnswerOf(&[api::SHARE_ACKNOWLEDGE])]),
-    (&[E::UnknownServerError], &[ShareStateReplaced, LostShareState]),
     // Producers and transactions.
     (&[E::OutOfOrderSequenceNumber, E::UnknownProducerId], &[SequenceGap, LostBatch, LostTransaction]),
     (

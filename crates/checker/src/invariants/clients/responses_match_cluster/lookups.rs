@@ -59,7 +59,8 @@ pub(super) fn check_coordinator(ledger: &Ledger, exchange: &Exchange, entry: &En
 /// Checks the leader to which a Produce or Fetch response redirects the client (KIP-951).
 pub(super) fn check_leader_hint(ledger: &Ledger, entry: &Entry<'_>) -> Result<(), String> {
     let hint = entry.fields.has("current_leader").then(|| entry.fields.structs("current_leader").next()).flatten();
-    let Some(hint) = hint.filter(|hint| hint.number("leader_id") >= 0) else { return Ok(()) };
+    // The share APIs have no null for it. Kafka sends zeros, and no broker of a run has that id.
+    let Some(hint) = hint.filter(|hint| hint.number("leader_id") > 0) else { return Ok(()) };
     let (leader, epoch) = (hint.number("leader_id"), hint.number("leader_epoch"));
     let led = |image: &Image| {
         let state = entry.partition_in(image).and_then(|tp| image.partition(tp));
