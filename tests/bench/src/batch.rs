@@ -51,12 +51,16 @@ pub fn encode(records: usize, value_bytes: usize) -> Vec<u8> {
 }
 
 fn put_varint(buffer: &mut Vec<u8>, value: i64) {
-    let mut zigzag = ((value << 1) ^ (value >> 63)) as u64;
-    while zigzag >= 0x80 {
-        buffer.push(zigzag as u8 | 0x80);
-        zigzag >>= 7;
+    put_unsigned_varint(buffer, ((value << 1) ^ (value >> 63)) as u64);
+}
+
+/// Writes seven bits in each byte, the lowest first.
+pub fn put_unsigned_varint(buffer: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        buffer.push(value as u8 | 0x80);
+        value >>= 7;
     }
-    buffer.push(zigzag as u8);
+    buffer.push(value as u8);
 }
 
 fn checksum(batch: &[u8]) -> [u8; 4] {

@@ -7,7 +7,7 @@ mod warm_up;
 
 use crate::{
     cluster::Cluster,
-    partitions,
+    partitions, share,
     statistics::{rounded, with_commas},
     target::{Program, SetupArgs, Target, parse_scale},
     waiting::progress,
@@ -84,10 +84,12 @@ impl CompareArgs {
     pub fn run(&self) -> Result<()> {
         let targets = self.setup.targets(&self.targets)?;
         let mut comparison = Comparison::default();
-        let outcome = [1, 3].into_iter().try_for_each(|nodes| self.run_on(nodes, &targets, &mut comparison));
+        // Share groups get their own node, because their internal topics would distort the idle case.
+        let kinds = [(1, false), (1, true), (3, false)];
+        let outcome = kinds.into_iter().try_for_each(|kind| self.run_on(kind, &targets, &mut comparison));
         if comparison.loads.is_empty() && comparison.idle.is_empty() {
             outcome?;
-            bail!("nothing to measure: ideal has only one node and no idle case, so add another target");
+            bail!("nothing to measure: ideal has only one node, no groups and no idle case, so add another target");
         }
         summary::report(comparison, &targets, self.rounds)?.write(&self.setup, &targets)?;
         outcome
@@ -97,17 +99,23 @@ impl CompareArgs {
         self.cases.is_empty() || self.cases.iter().any(|name| name == case)
     }
 
-    /// Runs the cases for one size of cluster.
-    fn run_on(&self, nodes: usize, targets: &[Target], comparison: &mut Comparison) -> Result<()> {
-        let cases: Vec<&Case> = CASES.iter().filter(|it| it.nodes == nodes && self.is_selected(it.name)).collect();
-        let has_idle = nodes == 1 && self.is_selected(IDLE);
+    /// Runs the cases for one size of cluster, either those with a share group or the others.
+    fn run_on(&self, (nodes, is_shared): (usize, bool), targets: &[Target], comparison: &mut Comparison) -> Result<()> {
+        let cases = CASES.iter().filter(|it| it.nodes == nodes && it.is_shared() == is_shared);
+        let cases: Vec<&Case> = cases.filter(|it| self.is_selected(it.name)).collect();
+        let is_plain = nodes == 1 && !is_shared;
+        let has_idle = is_plain && self.is_selected(IDLE);
         if cases.is_empty() && !has_idle {
             return Ok(());
         }
+        let (purpose, settings) = match is_shared {
+            true => ("compare-share".to_owned(), format!("{SETTINGS}\n{}", share::SETTINGS)),
+            false => (format!("compare-{nodes}"), SETTINGS.to_owned()),
+        };
         let mut clusters = Vec::new();
-        for target in targets.iter().filter(|target| nodes == 1 || target.program != Program::Ideal) {
+        for target in targets.iter().filter(|target| is_plain || target.program != Program::Ideal) {
             progress(format!("starting {} with {}", target.name, summary::nodes_text(nodes)));
-            let cluster = Cluster::start(&self.setup, target, nodes, &format!("compare-{nodes}"), SETTINGS)?;
+            let cluster = Cluster::start(&self.setup, target, nodes, &purpose, &settings)?;
             if !cases.is_empty() {
                 let limit = Duration::from_secs(self.warm_up);
                 comparison.warm_ups.extend(warm_up::run(&cluster, &cases, self.scale, limit)?);

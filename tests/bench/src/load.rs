@@ -17,7 +17,7 @@ use std::{
 };
 
 /// The defaults of Kafka's consumer: `fetch.max.bytes`, `max.partition.fetch.bytes` and `fetch.max.wait.ms`.
-const FETCH_BYTES_MAX: i32 = 50 << 20;
+pub const FETCH_BYTES_MAX: i32 = 50 << 20;
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
 const FETCH_WAIT_MS: i32 = 500;
 

@@ -10,6 +10,7 @@ mod load;
 mod partitions;
 mod report;
 mod scale;
+mod share;
 mod soak;
 mod statistics;
 mod target;

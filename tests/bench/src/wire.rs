@@ -1,5 +1,4 @@
-//! Kafka's framing and primitive types. Each API has one fixed version, which is the whole protocol that `ideal`
-//! speaks.
+//! Kafka's framing and primitive types. Each API has one fixed version, and `ideal` speaks no other.
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
@@ -16,9 +15,14 @@ pub const PRODUCE: Api = (0, 7);
 pub const FETCH: Api = (1, 11);
 pub const LIST_OFFSETS: Api = (2, 1);
 pub const METADATA: Api = (3, 4);
+pub const FIND_COORDINATOR: Api = (10, 0);
 pub const CREATE_TOPICS: Api = (19, 4);
 pub const DELETE_TOPICS: Api = (20, 3);
 pub const DESCRIBE_QUORUM: Api = (55, 0);
+pub const SHARE_GROUP_HEARTBEAT: Api = (76, 1);
+pub const SHARE_FETCH: Api = (78, 1);
+pub const DESCRIBE_SHARE_GROUP_OFFSETS: Api = (90, 1);
+pub const ALTER_SHARE_GROUP_OFFSETS: Api = (91, 0);
 
 /// The `timeout_ms` of requests.
 pub const REQUEST_TIMEOUT_MS: i32 = 30_000;

@@ -3,6 +3,7 @@
 use crate::{
     cluster::Cluster,
     load::{self, Budget, Client, Traffic},
+    share::ShareGroup,
     statistics::quantile,
     target::Program,
     usage,
@@ -25,13 +26,15 @@ const LARGE_RECORDS: Traffic = Traffic { value_bytes: 1024, batch_records: 250, 
 const SINGLE_RECORDS: Traffic =
     Traffic { partitions: 16, value_bytes: 124, batch_records: 1, connections: 16, in_flight: 1 };
 
-/// Whether gregor must verify the records before it sends them. The other targets never do.
+/// How the records are read. gregor verifies old ones before it sends them; the other targets never do.
 #[derive(Clone, Copy, PartialEq)]
-enum RecordAge {
+enum Reading {
     /// The node has appended them within the last 30 seconds.
     Recent,
     /// The node has restarted since. Only gregor does that, because Kafka would lose its warm-up.
     Old,
+    /// A share group acquires and accepts recent records.
+    Shared,
 }
 
 /// A load on a cluster of some size.
@@ -41,7 +44,7 @@ pub struct Case {
     pub nodes: usize,
     traffic: Traffic,
     /// Set if the case measures how the records are read, instead of how they are written.
-    consumes: Option<RecordAge>,
+    consumes: Option<Reading>,
 }
 
 /// All cases, in the order of the report.
@@ -72,28 +75,28 @@ pub const CASES: &[Case] = &[
         title: "Consume recent 100 B records from the page cache, 1 partition",
         nodes: 1,
         traffic: Traffic { partitions: 1, ..SMALL_RECORDS },
-        consumes: Some(RecordAge::Recent),
+        consumes: Some(Reading::Recent),
     },
     Case {
         name: "consume-recent-12p",
         title: "Consume recent 100 B records from the page cache, 12 partitions",
         nodes: 1,
         traffic: SMALL_RECORDS,
-        consumes: Some(RecordAge::Recent),
+        consumes: Some(Reading::Recent),
     },
     Case {
         name: "consume-old-1p",
         title: "Consume old 100 B records from the page cache, 1 partition",
         nodes: 1,
         traffic: Traffic { partitions: 1, ..SMALL_RECORDS },
-        consumes: Some(RecordAge::Old),
+        consumes: Some(Reading::Old),
     },
     Case {
         name: "consume-old-12p",
         title: "Consume old 100 B records from the page cache, 12 partitions",
         nodes: 1,
         traffic: SMALL_RECORDS,
-        consumes: Some(RecordAge::Old),
+        consumes: Some(Reading::Old),
     },
     Case {
         name: "single-1c",
@@ -108,6 +111,13 @@ pub const CASES: &[Case] = &[
         nodes: 1,
         traffic: SINGLE_RECORDS,
         consumes: None,
+    },
+    Case {
+        name: "share-8c",
+        title: "Eight share consumers accept 100 B records in 16 KiB batches, 4 partitions",
+        nodes: 1,
+        traffic: Traffic { partitions: 4, batch_records: 150, ..SMALL_RECORDS },
+        consumes: Some(Reading::Shared),
     },
     Case {
         name: "replicated-100b-12p",
@@ -140,6 +150,11 @@ pub struct Measurement {
 }
 
 impl Case {
+    /// Returns whether the case needs a share group.
+    pub fn is_shared(&self) -> bool {
+        self.consumes == Some(Reading::Shared)
+    }
+
     /// Measures the case on a new topic, and waits until the nodes have deleted it again.
     pub fn measure(&self, cluster: &Cluster, scale: f64) -> Result<Measurement> {
         static TOPICS: AtomicU32 = AtomicU32::new(0);
@@ -175,11 +190,19 @@ impl Case {
             Ok(())
         };
         cluster.wait_for("the high watermarks", is_stored)?;
-        if self.consumes == Some(RecordAge::Old) && matches!(cluster.target.program, Program::Gregor(_)) {
+        if self.consumes == Some(Reading::Old) && matches!(cluster.target.program, Program::Gregor(_)) {
             cluster.ids().try_for_each(|id| cluster.kill_node(id).and_then(|()| cluster.start_node(id)))?;
             cluster.wait_for("the restart", is_stored)?;
         }
-        if self.consumes.is_some() { measure(cluster, load::consumers(cluster, topic)?) } else { Ok(produced) }
+        match self.consumes {
+            None => Ok(produced),
+            Some(Reading::Recent | Reading::Old) => measure(cluster, load::consumers(cluster, topic)?),
+            Some(Reading::Shared) => {
+                let group = ShareGroup::join(cluster, topic)?;
+                let measurement = measure(cluster, group.consumers()?)?;
+                group.finish().map(|()| measurement)
+            }
+        }
     }
 }
 

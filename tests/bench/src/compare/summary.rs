@@ -22,6 +22,7 @@ const OTHER_CORES_MAX: f64 = 0.25;
 type Figure = fn(&Measurement) -> f64;
 const RATE: Figure = |round| round.records_per_second;
 const CPU: Figure = |round| round.cpu_us_per_record;
+const CPU_RATE: Figure = |round| 1e6 / round.cpu_us_per_record;
 const P50: Figure = |round| round.p50_ms;
 const P99: Figure = |round| round.p99_ms;
 
@@ -86,6 +87,7 @@ pub fn report(comparison: Comparison, targets: &[Target], rounds: u16) -> Result
 
 fn describe_warm_up(warm_up: &WarmUp) -> String {
     let (target, nodes, seconds) = (&warm_up.target, nodes_text(warm_up.nodes), warm_up.seconds);
+    let nodes = nodes + if warm_up.is_shared { " and a share group" } else { "" };
     if warm_up.is_level {
         format!("The rate of {target} with {nodes} was level after a warm-up of {seconds} s.")
     } else {
@@ -105,13 +107,14 @@ fn load_table(comparison: &Comparison) -> String {
                 result.ratio(baseline, RATE),
                 rounded(result.median(CPU)),
                 result.ratio(baseline, CPU),
+rounded(result.median(CPU_RATE)),
                 rounded(result.median(P50)),
                 rounded(result.median(P99)),
                 result.ratio(baseline, P99),
             ]
         }));
     }
-    table(&["Case", "Target", "Records/s", "Ratio", "CPU, µs", "Ratio", "p50, ms", "p99, ms", "Ratio"], 2, &rows)
+    table(&["Case", "Target", "Records/s", "Ratio", "CPU, µs", "Ratio", "Records/CPU s", "p50, ms", "p99, ms", "Ratio"], 2, &rows)
 }
 
 fn sections(comparison: &Comparison, series: &[String]) -> Vec<Section> {

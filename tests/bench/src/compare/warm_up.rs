@@ -23,6 +23,7 @@ const CASE_GAIN_MAX: f64 = 0.20;
 pub struct WarmUp {
     pub target: String,
     pub nodes: usize,
+    pub is_shared: bool,
     pub seconds: u64,
     pub is_level: bool,
     passes: Vec<Pass>,
@@ -66,7 +67,8 @@ pub fn run(cluster: &Cluster, cases: &[&Case], scale: f64, limit: Duration) -> R
     }
     let (is_level, seconds) = (is_level(&passes), started_at.elapsed().as_secs());
     progress(format!("the rate of {target} is {} after {seconds} s", if is_level { "level" } else { "NOT level" }));
-    Ok(Some(WarmUp { target, nodes: cluster.size(), seconds, is_level, passes }))
+    let is_shared = cases.iter().any(|case| case.is_shared());
+    Ok(Some(WarmUp { target, nodes: cluster.size(), is_shared, seconds, is_level, passes }))
 }
 
 fn is_level(passes: &[Pass]) -> bool {

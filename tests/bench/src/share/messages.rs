@@ -1,0 +1,241 @@
+//! The messages of a share group that has the name of its one topic.
+//!
+//! The share APIs have only flexible versions: a length is a varint that is one more than the count, and the header and
+//! each structure end with their tagged fields, of which these versions have none.
+
+use crate::{
+    batch,
+    load::FETCH_BYTES_MAX,
+    wire::{self, Connection, Decode, Encode},
+};
+use anyhow::{Result, bail, ensure};
+use bytes::{Buf, BufMut};
+use std::{collections::BTreeMap, ops::Range};
+
+/// The default of `max.poll.records`.
+const RECORDS_MAX: i32 = 500;
+/// Shorter than the default, because a member's last fetch may find that another has taken the last records.
+const FETCH_WAIT_MS: i32 = 20;
+const ACCEPT: i8 = 1;
+const NULL: u8 = 0;
+const NO_TAGS: u8 = 0;
+const UUID_BYTES: usize = 16;
+
+/// Offsets, by partition.
+pub type Ranges = BTreeMap<i32, Vec<Range<i64>>>;
+
+/// A member, with its assignment.
+#[derive(Clone)]
+pub struct Member<'a> {
+    topic: &'a str,
+    id: String,
+    topic_id: Vec<u8>,
+    pub epoch: i32,
+    pub partitions: Vec<i32>,
+}
+
+fn put_count(body: &mut Vec<u8>, count: usize) {
+    batch::put_unsigned_varint(body, count as u64 + 1);
+}
+
+fn put_text(body: &mut Vec<u8>, text: &str) {
+    put_count(body, text.len());
+    body.put_slice(text.as_bytes());
+}
+
+/// Null counts as empty.
+fn get_count(response: &mut &[u8]) -> Result<usize> {
+    let mut value = 0;
+    for shift in (0..32).step_by(7) {
+        let byte = response.try_get_u8()?;
+        value |= usize::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Ok(value.saturating_sub(1));
+        }
+    }
+    bail!("a length has too many bytes")
+}
+
+fn get_bytes<'a>(response: &mut &'a [u8]) -> Result<&'a [u8]> {
+    let length = get_count(response)?;
+    response.get_slice(length)
+}
+
+/// Calls `read` for the fields of each structure in an array.
+fn get_each(response: &mut &[u8], mut read: impl FnMut(&mut &[u8]) -> Result<()>) -> Result<()> {
+    for _ in 0..get_count(response)? {
+        read(response)?;
+        ensure!(response.try_get_u8()? == NO_TAGS, "the response has a tagged field");
+    }
+    Ok(())
+}
+
+/// Reads an error code and its message, and fails unless the code is zero.
+fn check_error(response: &mut &[u8]) -> Result<()> {
+    let (code, message) = (response.try_get_i16()?, get_bytes(response)?);
+    ensure!(code == 0, "the broker returned error code {code}: {}", String::from_utf8_lossy(message));
+    Ok(())
+}
+
+fn request(api: wire::Api, put_fields: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    wire::request(api, |body| {
+        body.put_u8(NO_TAGS);
+        put_fields(body);
+        body.put_u8(NO_TAGS);
+    })
+}
+
+/// Skips the tags of the header, and `throttle_time_ms`.
+fn fields(mut response: &[u8]) -> Result<&[u8]> {
+    response.get_slice(5)?;
+    Ok(response)
+}
+
+/// Succeeds once the group has a coordinator. The first request creates its topic.
+pub fn find_coordinator(connection: &mut Connection, group: &str) -> Result<()> {
+    wire::check_error_code(&mut connection.call(&wire::request(wire::FIND_COORDINATOR, |body| body.put_string(group)))?)
+}
+
+/// Creates the group at the start of its topic.
+pub fn start_at_zero(connection: &mut Connection, topic: &str, partitions: usize) -> Result<()> {
+    let request = request(wire::ALTER_SHARE_GROUP_OFFSETS, |body| {
+        put_text(body, topic); // group_id
+        put_count(body, 1);
+        put_text(body, topic);
+        put_count(body, partitions);
+        for index in 0..partitions {
+            body.put_i32(index as i32);
+            body.put_i64(0); // start_offset
+            body.put_u8(NO_TAGS);
+        }
+        body.put_u8(NO_TAGS);
+    });
+    let response = &mut fields(connection.call(&request)?)?;
+    check_error(response)?;
+    get_each(response, |topic| {
+        get_bytes(topic)?; // topic_name
+        topic.get_slice(UUID_BYTES)?;
+        get_each(topic, |partition| {
+            partition.get_slice(4)?; // partition_index
+            check_error(partition)
+        })
+    })
+}
+
+/// Returns the group's lag in each partition.
+pub fn lags(connection: &mut Connection, group: &str) -> Result<BTreeMap<i32, i64>> {
+    let request = request(wire::DESCRIBE_SHARE_GROUP_OFFSETS, |body| {
+        put_count(body, 1);
+        put_text(body, group);
+        body.put_u8(NULL); // topics: all
+        body.put_u8(NO_TAGS);
+    });
+    let mut lags = BTreeMap::new();
+    get_each(&mut fields(connection.call(&request)?)?, |group| {
+        get_bytes(group)?; // group_id
+        get_each(group, |topic| {
+            get_bytes(topic)?; // topic_name
+            topic.get_slice(UUID_BYTES)?;
+            get_each(topic, |partition| {
+                let index = partition.try_get_i32()?;
+                partition.get_slice(12)?; // start_offset, leader_epoch
+                lags.insert(index, partition.try_get_i64()?);
+                check_error(partition)
+            })
+        })?;
+        check_error(group)
+    })?;
+    Ok(lags)
+}
+
+impl<'a> Member<'a> {
+    /// Returns a member that joins with its first heartbeat.
+    pub fn new(topic: &'a str, number: usize) -> Self {
+        // A UUID in base64, as Kafka's clients send.
+        Self { topic, id: format!("{number:021}A"), topic_id: Vec::new(), epoch: 0, partitions: Vec::new() }
+    }
+
+    /// Sends a heartbeat, and takes the member epoch and the assignment from its response.
+    pub fn heartbeat(&mut self, connection: &mut Connection) -> Result<()> {
+        let request = request(wire::SHARE_GROUP_HEARTBEAT, |body| {
+            put_text(body, self.topic); // group_id
+            put_text(body, &self.id);
+            body.put_i32(self.epoch);
+            body.put_u8(NULL); // rack_id
+            put_count(body, 1);
+            put_text(body, self.topic);
+        });
+        let response = &mut fields(connection.call(&request)?)?;
+        check_error(response)?;
+        get_bytes(response)?; // member_id
+        self.epoch = response.try_get_i32()?;
+        response.get_slice(4)?; // heartbeat_interval_ms
+        if response.try_get_i8()? < 0 {
+            return Ok(()); // The assignment has not changed.
+        }
+        self.partitions.clear();
+        get_each(response, |topic| {
+            self.topic_id = topic.get_slice(UUID_BYTES)?.to_vec();
+            self.partitions = (0..get_count(topic)?).map(|_| topic.try_get_i32()).collect::<Result<_, _>>()?;
+            Ok(())
+        })
+    }
+
+    /// Returns a ShareFetch request that accepts the `held` records. The first of a session names all partitions.
+    pub fn fetch_request(&self, session_epoch: i32, held: &Ranges) -> Vec<u8> {
+        let named = self.partitions.iter().filter(|index| session_epoch == 0 || held.contains_key(index));
+        request(wire::SHARE_FETCH, |body| {
+            put_text(body, self.topic); // group_id
+            put_text(body, &self.id);
+            body.put_i32(session_epoch);
+            body.put_i32(FETCH_WAIT_MS);
+            body.put_i32(1); // min_bytes
+            body.put_i32(FETCH_BYTES_MAX);
+            body.put_i32(RECORDS_MAX);
+            body.put_i32(RECORDS_MAX); // batch_size
+            put_count(body, 1);
+            body.put_slice(&self.topic_id);
+            put_count(body, named.clone().count());
+            for index in named {
+                let ranges = held.get(index).map_or(&[][..], Vec::as_slice);
+                body.put_i32(*index);
+                put_count(body, ranges.len());
+                for range in ranges {
+                    body.put_i64(range.start);
+                    body.put_i64(range.end - 1);
+                    put_count(body, 1);
+                    body.put_i8(ACCEPT);
+                    body.put_u8(NO_TAGS);
+                }
+                body.put_u8(NO_TAGS);
+            }
+            body.put_u8(NO_TAGS);
+            put_count(body, 0); // forgotten_topics_data
+        })
+    }
+}
+
+/// Returns what each partition of a ShareFetch response has acquired. Fails if its fetch or its acknowledgements have.
+pub fn read_fetch_response(response: &[u8]) -> Result<Ranges> {
+    let (response, mut acquired) = (&mut fields(response)?, Ranges::new());
+    check_error(response)?;
+    response.get_slice(4)?; // acquisition_lock_timeout_ms
+    get_each(response, |topic| {
+        topic.get_slice(UUID_BYTES)?;
+        get_each(topic, |partition| {
+            let ranges = acquired.entry(partition.try_get_i32()?).or_default();
+            check_error(partition)?;
+            check_error(partition)?; // acknowledge_error_code
+            partition.get_slice(9)?; // current_leader
+            let next_offset = batch::next_offset(get_bytes(partition)?);
+            get_each(partition, |range| {
+                let (first, last) = (range.try_get_i64()?, range.try_get_i64()?);
+                ensure!(range.try_get_i16()? == 1, "offset {first} was delivered again");
+                ensure!(Some(last) < next_offset, "offset {last} was acquired, but not sent");
+                ranges.push(first..last + 1);
+                Ok(())
+            })
+        })
+    })?;
+    Ok(acquired)
+}
