@@ -60,10 +60,12 @@ pub struct ServiceProfile {
     /// The first partition of each of the first Produce requests, such as `invoices-0`. It is empty for a request that
     /// has no output.
     pub produced_partitions: Vec<String>,
-    /// The number of OffsetCommit responses before the second Produce request.
+    /// The number of OffsetCommit and ShareAcknowledge responses before the second Produce request.
     pub commits_before_second_produce: u64,
-    /// Whether it is a member of a consumer group.
+    /// Whether it is a member of a group.
     pub joins_group: bool,
     /// Whether it has fetched its input with `read_uncommitted`.
     pub reads_uncommitted: bool,
+    /// How long its records are locked, if it reads its input in a share group.
+    pub lock_ms: Option<u64>,
 }

@@ -93,6 +93,7 @@ CASES = {
     "kip_848": Case(TOPICS, RELAY + KIP_848, "--commit-first", "lost", COMMITS_FIRST),
     "fan_out": Case(FAN_OUT, python("router"), "--forget-audit", "lost", COMMITS_FIRST),
     "avro": Case(AVRO, python("avro_billing"), "--commit-first", "lost", COMMITS_FIRST),
+    "share": Case(TOPICS, python("share_worker"), "--accept-first", "lost", COMMITS_FIRST),
     "only_produces": Case(["--output-topic", "out"], python("importer"), "--checkpoint-first", "lost", "as sent"),
 }
 #: The cases whose correct service and options are those of another case.
@@ -212,6 +213,57 @@ def test_wait_for_request_timeout_after_power_loss_is_no_stall(sim):
     # In some seeds the leader is also the group coordinator, and the next heartbeat reveals the loss.
     stdout, _ = sim.run("run", "power.toml", "--seeds", 3, "-o", "json")
     assert json.loads(stdout)["virtual_minutes"] > 1, "in no seed did the consumer wait for its timeout"
+
+
+@pytest.mark.parametrize(
+    ("reaction", "has_dead_letters", "fate"),
+    [
+        ("RETRY", False, "processed"),
+        ("ACCEPT", False, "lost"),
+        ("REJECT", False, "rejected"),
+        ("RELEASE", False, "exhausted"),
+        ("REJECT", True, "dead_lettered"),
+        ("RELEASE", True, "dead_lettered"),
+    ],
+)
+def test_share_consumer_decides_the_fate_of_a_failed_write(sim, reaction, has_dead_letters, fate):
+    (sim.directory / "share.toml").write_text(f"""
+        title = "The output lacks its ACL"
+        duration = "30s"
+        topic = [{{ name = "in", partitions = 1 }}, {{ name = "out", partitions = 1 }}, {{ name = "dlq.in" }}]
+        expect.settles_within = "2s"
+        [[workload]]
+        kind = "produce"
+        topic = "in"
+        records = 4
+        lockstep = true
+        [[workload]]
+        kind = "service"
+        topic = "in"
+        command = {json.dumps(python("share_worker", "--on-error", reaction))}
+        output = ["out", "dlq.in"]
+        dead_letter = ["dlq.in"]
+        expected = {{ out = 1, "dlq.in" = 0 }}
+        {'group_properties."errors.deadletterqueue.topic.name" = "dlq.in"' if has_dead_letters else ""}
+        [[timeline]]
+        when = "requests(Produce) >= 1"
+        fault = "reject-request"
+        api = "Produce"
+        error = "TOPIC_AUTHORIZATION_FAILED"
+        duration = "8s"
+    """)
+    passes = fate in ("processed", "dead_lettered")
+    stdout, _ = sim.run("run", "share.toml", "--seeds", 1, "-o", "json", exits=(0 if passes else FAILED,))
+    assert json.loads(stdout)["results"][0]["fates"]["reads"]["fates"] == {fate: 4}
+
+
+@pytest.mark.parametrize(
+    ("name", "failures"), [("shipping", {"lost"}), pytest.param("shipping_fixed", set(), marks=pytest.mark.full_search)]
+)
+def test_share_example_passes_only_with_its_fix(sim, name, failures):
+    options = ["--input-topic", "orders", "--output-topic", "shipments"]
+    document = sim.search(options, [sys.executable, EXAMPLE / f"{name}.py"], exits=(FAILED if failures else 0,))
+    assert {failure["name"] for failure in document["failures"]} == failures
 
 
 def test_fifty_recorded_runs_replay_without_the_service(sim):

@@ -113,7 +113,7 @@ fn header<'a>(record: &'a ConsumerRecord, key: &str) -> Option<&'a [u8]> {
 }
 
 /// Returns the group, the partition and the offset that a dead letter names (`ShareGroupDLQStateManager`).
-fn dead_letter_origin(record: &ConsumerRecord) -> Option<(&str, PartitionName, Offset)> {
+pub fn dead_letter_origin(record: &ConsumerRecord) -> Option<(&str, PartitionName, Offset)> {
     let text = |key| str::from_utf8(header(record, key)?).ok();
     let tp =
         PartitionName::new(text("__dlq.errors.topic")?, PartitionIndex(text("__dlq.errors.partition")?.parse().ok()?));

@@ -137,7 +137,7 @@ struct ErrorCodeVisitor<'a>(&'a mut dyn FnMut(i16));
 
 impl Visitor for ErrorCodeVisitor<'_> {
     fn primitive(&mut self, field: &'static str, kind: &FieldType, bytes: &[u8]) {
-        if let (FieldType::Int16, "error_code" | "partition_error_code") = (kind, field) {
+        if let (FieldType::Int16, "error_code" | "partition_error_code" | "acknowledge_error_code") = (kind, field) {
             self.0(i16::from_be_bytes([bytes[0], bytes[1]]));
         }
     }

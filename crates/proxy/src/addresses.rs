@@ -11,8 +11,16 @@ const BROKER_ID: &[&str] = &["node_id", "broker_id"];
 
 /// Returns a response's frame in which each broker has the `host` and the port that `port_of` gives for its id.
 pub fn with_addresses(head: &RequestHead, frame: Bytes, host: &str, port_of: &dyn Fn(i32) -> Option<u16>) -> Bytes {
-    // Produce and Fetch name a new leader in a tagged field (KIP-951).
-    let may_have_addresses = [api::METADATA, api::FIND_COORDINATOR, api::DESCRIBE_CLUSTER, api::PRODUCE, api::FETCH];
+    // The APIs that carry or acknowledge records name a new leader (KIP-951).
+    let may_have_addresses = [
+        api::METADATA,
+        api::FIND_COORDINATOR,
+        api::DESCRIBE_CLUSTER,
+        api::PRODUCE,
+        api::FETCH,
+        api::SHARE_FETCH,
+        api::SHARE_ACKNOWLEDGE,
+    ];
     let format = Format::of_response(head);
     let response = may_have_addresses.contains(&head.api_key).then(|| format.decode_response(&frame));
     let Some(mut response) = response.flatten() else { return frame };
@@ -46,7 +54,8 @@ mod tests {
         frame::{decode_response, encode_request, encode_response, parse_request_head},
         messages::{
             FindCoordinatorRequest, FindCoordinatorResponse, ProduceRequest, ProduceResponse, Request,
-            produce_response::NodeEndpoint,
+            ShareAcknowledgeRequest, ShareAcknowledgeResponse, produce_response::NodeEndpoint,
+            share_acknowledge_response,
         },
     };
 
@@ -65,6 +74,13 @@ mod tests {
             let got = proxied::<FindCoordinatorRequest>(2, &response.with_port(9_092));
             assert_eq!((got.host.as_str(), got.port), expected);
         }
+    }
+
+    #[test]
+    fn address_of_new_leader_is_replaced_in_share_response() {
+        let leader = share_acknowledge_response::NodeEndpoint::default().with_node_id(3.into());
+        let response = ShareAcknowledgeResponse::default().with_node_endpoints(vec![leader]);
+        assert_eq!(proxied::<ShareAcknowledgeRequest>(1, &response).node_endpoints[0].port, 4_003);
     }
 
     #[test]

@@ -4,10 +4,11 @@
 //! proxy makes up. For the same reason, a connection stays silent after it has lost a request or a response.
 //!
 //! The proxy turns down fetch sessions (KIP-227), as a broker with a full cache does, because the requests of a session
-//! do not name their partitions.
+//! do not name their partitions. For the same reason it completes the requests of a share session.
 
 use crate::{
     rejection::{self, Rejection, Selection},
+    share_sessions::{self, ShareSessions},
     subjects::{Subjects, TopicNames},
 };
 use bytes::{Bytes, BytesMut};
@@ -91,7 +92,7 @@ pub trait Interceptor: Sync {
         subjects: Subjects,
     ) -> impl Future<Output = Self::Note> + Send;
 
-    /// Takes the broker's response before its fault is chosen.
+    /// Takes the broker's response before its fault is chosen. It has the errors for what was withheld from the request.
     fn on_response(&self, _note: &Self::Note, _head: &RequestHead, _frame: &Bytes) -> impl Future<Output = ()> + Send {
         async {}
     }
@@ -196,8 +197,9 @@ pub async fn forward<I: Interceptor>(
     let mut responses = Frames::new(from_node, usize::MAX);
     let (connection, (queue, mut pending)) = (ClientConnection(interceptor), mpsc::channel(IN_FLIGHT_MAX));
     let sending = async {
+        let mut sessions = ShareSessions::default();
         while let Some(frame) = requests.next().await {
-            if connection.forward_request(frame, &queue, &mut to_node).await.is_none() {
+            if connection.forward_request(frame, &mut sessions, &queue, &mut to_node).await.is_none() {
                 while requests.next().await.is_some() {}
                 break;
             }
@@ -220,18 +222,19 @@ impl<I: Interceptor> ClientConnection<'_, I> {
     async fn forward_request(
         &self,
         frame: Bytes,
+        sessions: &mut ShareSessions,
         queue: &mpsc::Sender<Pending<I::Note>>,
         node: &mut WriteHalf,
     ) -> Option<()> {
         let head = parse_request_head(frame.clone(), Plane::Client).ok();
         self.0.cross(Direction::Request, head.as_ref()).await;
-        let Some((exchange, mut request)) = self.read(head).await else {
+        let Some((exchange, mut request)) = self.read(head, sessions).await else {
             queue.send(Pending::Opaque).await.ok()?;
             return node.put(&frame).await;
         };
         let (head, note, only_reads) = (exchange.head.clone(), exchange.note.clone(), exchange.only_reads);
         let has_response = head.api_key != api::PRODUCE || request.get(&["acks"]).and_then(Value::number) != Some(0);
-        let (mut is_changed, mut error) = (head.api_key == api::FETCH, None);
+        let (mut is_changed, mut error) = ([api::FETCH, api::SHARE_FETCH].contains(&head.api_key), None);
         if is_changed && request.get(&["session_id"]).and_then(Value::number) == Some(0) {
             request.set(&["session_epoch"], Value::Number(SESSIONLESS));
         }
@@ -275,9 +278,16 @@ impl<I: Interceptor> ClientConnection<'_, I> {
     }
 
     /// Decodes a request, and passes it to the interceptor. The broker is left to reject a malformed one.
-    async fn read(&self, head: Option<RequestHead>) -> Option<(Exchange<I::Note>, Struct)> {
+    async fn read(
+        &self,
+        head: Option<RequestHead>,
+        sessions: &mut ShareSessions,
+    ) -> Option<(Exchange<I::Note>, Struct)> {
         let head = head.filter(|head| !head.is_unsupported_api_versions())?;
-        let request = Format::of_request(&head).decode(&head.body, &head.api.limits)?;
+        let mut request = Format::of_request(&head).decode(&head.body, &head.api.limits)?;
+        if head.api_key == api::SHARE_FETCH {
+            sessions.complete(Format::of_request(&head), &mut request);
+        }
         let subjects = Subjects::of(&request, &self.0.topic_names().lock());
         let may_create_topics = head.api_key == api::METADATA && !subjects.topics.is_empty();
         let only_reads = rejection::only_reads(head.api) && !may_create_topics;
@@ -290,8 +300,11 @@ impl<I: Interceptor> ClientConnection<'_, I> {
         let (format, names) = (Format::of_response(head), self.0.topic_names().lock());
         rejection.whole_response(head.api, format).map_or(Ok(()), Err)?;
         let (withheld, is_any_left) = rejection.withhold(request, &names);
-        // Only a broker can list the brokers.
-        if is_any_left || head.api_key == api::METADATA {
+        if head.api_key == api::SHARE_FETCH {
+            share_sessions::forget(Format::of_request(head), request, &withheld);
+        }
+        // Only a broker can list the brokers, or advance the epoch of a share session.
+        if is_any_left || [api::METADATA, api::SHARE_FETCH, api::SHARE_ACKNOWLEDGE].contains(&head.api_key) {
             return Ok(withheld);
         }
         let mut response = format.blank(format.schema.fields);
@@ -346,12 +359,14 @@ impl<I: Interceptor> ClientConnection<'_, I> {
         if let Some(metadata) = has_names.then(decode).flatten() {
             names.lock().learn(&metadata);
         }
-        self.0.on_response(&exchange.note, head, &frame).await;
         if let Some((rejection, withheld)) = withheld {
             let mut response = decode()?;
             rejection.add_results(format, &mut response, &withheld, &names.lock());
-            return Some(format.encode_response(head.correlation_id, &response));
+            let frame = format.encode_response(head.correlation_id, &response);
+            self.0.on_response(&exchange.note, head, &frame).await;
+            return Some(frame);
         }
+        self.0.on_response(&exchange.note, head, &frame).await;
         let edited = |rejection: &Rejection| {
             let mut response = decode()?;
             rejection

@@ -7,6 +7,7 @@
 mod addresses;
 mod forwarding;
 pub mod rejection;
+mod share_sessions;
 pub mod subjects;
 
 pub use addresses::with_addresses;

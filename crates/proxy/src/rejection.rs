@@ -134,11 +134,14 @@ impl Rejection {
         is_edited
     }
 
-    /// The top-level codes of Fetch and Metadata are only about the fetch session and the connection.
+    /// The top-level codes of these APIs are only about the session, the group or the connection.
     fn is_for_whole(&self, api: &Api) -> bool {
         self.selection.topic.is_none()
             && match api.key {
                 api::FETCH => self.code.name().contains("FETCH_SESSION"),
+                api::SHARE_FETCH | api::SHARE_ACKNOWLEDGE => {
+                    ["SHARE_SESSION", "GROUP", "MEMBER"].iter().any(|word| self.code.name().contains(word))
+                }
                 api::METADATA => self.code == ErrorCode::RebootstrapRequired,
                 _ => true,
             }
@@ -155,7 +158,9 @@ impl Rejection {
                 failed.set(&[field.name], value.clone());
             }
         }
-        failed.set(ERROR_CODE, Value::Number(self.code.code().into()));
+        for names in [ERROR_CODE, &["acknowledge_error_code"]] {
+            failed.set(names, Value::Number(self.code.code().into()));
+        }
         *result = failed;
         true
     }

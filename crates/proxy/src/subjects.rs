@@ -9,7 +9,7 @@ use serde::Serialize;
 /// The arrays with a struct for each topic, and the fields of such a struct.
 pub(crate) const TOPIC_LISTS: &[&str] =
     &["topics", "topic_data", "v3_and_below_topics", "responses", "results", "results_by_topic_v3_and_below"];
-pub(crate) const TOPIC_NAME: &[&str] = &["name", "topic"];
+pub(crate) const TOPIC_NAME: &[&str] = &["name", "topic", "topic_name"];
 pub(crate) const TOPIC_ID: &[&str] = &["topic_id"];
 /// The array of DeleteTopics, which has only the names.
 pub(crate) const TOPIC_NAME_LISTS: &[&str] = &["topic_names"];
@@ -138,7 +138,8 @@ pub fn has_field(fields: &[Field], names: &[&str]) -> bool {
 
 /// Returns the fields of the topics' structs in a schema.
 pub fn topic_fields(fields: &[Field]) -> Option<&'static [Field]> {
-    let is_topic = |inner: &&[Field]| inner.iter().any(|field| TOPIC_NAME.contains(&field.name));
+    let is_topic =
+        |inner: &&[Field]| inner.iter().any(|field| TOPIC_NAME.contains(&field.name) || TOPIC_ID.contains(&field.name));
     fields.iter().find_map(|field| {
         let inner = element_fields(field);
         Some(inner).filter(|inner| TOPIC_LISTS.contains(&field.name) && is_topic(inner)).or_else(|| topic_fields(inner))

@@ -28,7 +28,7 @@ pub enum Measure {
     Responses(ApiKey),
     /// The number of a service's Produce requests or Fetch responses that carry one of its input records.
     Carrying {
-        /// Produce or Fetch.
+        /// Produce, Fetch or ShareFetch.
         api: ApiKey,
         /// The number in the record's id.
         record: u32,
@@ -130,7 +130,8 @@ impl StepCondition {
                 let api = match what {
                     "requests(Produce)" => api::PRODUCE,
                     "responses(Fetch)" => api::FETCH,
-                    _ => return Err("only requests(Produce) and responses(Fetch) carry records: write one".into()),
+                    "responses(ShareFetch)" => api::SHARE_FETCH,
+                    _ => return Err("only requests(Produce) and responses of fetches carry records: write one".into()),
                 };
                 let measure = Measure::Carrying { api, record: record.parse().map_err(|_| invalid())? };
                 return Ok(Self { measure, comparison: Comparison::AtLeast(1), first: None });

@@ -153,10 +153,20 @@ impl Workload {
         if self.start_timeout.is_some_and(|timeout| timeout.0.is_zero() || timeout.0 > LONGEST) {
             return fail("start_timeout", "the start timeout must be above 0 and at most 24h: write a time such as 2m");
         }
+        if let Some(name) = self.group_dead_letter_topic().filter(|name| !self.dead_letter.iter().any(|it| it == name))
+        {
+            let advice = format!("write --dead-letter-topic {name}, or add it to 'dead_letter' in a scenario");
+            return Err(InvalidValue::at(&["group_properties"], format!("the dead letters must be read: {advice}")));
+        }
         if self.committed_offsets && self.topic.is_empty() {
             return fail("committed_offsets", "a service without an input topic has no committed offsets: remove it");
         }
         Ok(())
+    }
+
+    /// Returns the topic to which the brokers write the records that the workload's share group gives up (KIP-1191).
+    pub fn group_dead_letter_topic(&self) -> Option<&str> {
+        self.group_properties.get(crate::shares::DEAD_LETTER_TOPIC).map(String::as_str).filter(|name| !name.is_empty())
     }
 
     fn check_input(&self) -> Result<(), InvalidValue> {
@@ -310,6 +320,9 @@ impl Scenario {
             return fail("ordered", "a check has no order: write 'output' or 'effects', or remove 'ordered'");
         }
         service.check_start()?;
+        for (name, value) in service.group_properties.iter() {
+            self.check_group_config(name, value).map_err(|why| InvalidValue::at(&["group_properties", name], why))?;
+        }
         self.check_expected(service).map_err(|message| InvalidValue::at(&["expected"], message))
     }
 
@@ -432,6 +445,8 @@ expected = { out = 1 }
             ("\"billing\"]", "\"billing\", \"{ca}\"]", "write --tls"),
             ("expected =", "users = [\"ann\"]\nexpected =", "as NAME:PASSWORD"),
             ("expected =", "users = [\"ann:a\", \"ann:b\"]\nexpected =", "each user once"),
+            ("expected =", "group_properties.share.delivery.count.limt = 3\nexpected =", "did you mean"),
+            ("expected =", "group_properties.errors.deadletterqueue.topic.name = 'x'\nexpected =", "letter-topic x"),
             ("expected =", "port = 0\nexpected =", "such as 9092"),
             ("id_field =", "tls = true\nid_field =", "does not use it"),
             ("\"order.id\"", "\"id\"", "sample 1 is not JSON with the field 'id'"),

@@ -107,6 +107,8 @@ impl Evidence<'_> {
             Fate::Filtered => "filtered",
             Fate::DeadLettered => "in a dead-letter topic",
             Fate::Lost => "lost",
+            Fate::Rejected => "rejected",
+            Fate::Exhausted => "dropped at the delivery limit",
             Fate::Unread => "unfinished",
             _ => "without a result",
         };

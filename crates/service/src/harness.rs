@@ -10,6 +10,7 @@ mod feeder;
 mod instance;
 mod observer;
 mod reader;
+mod share_groups;
 mod traffic;
 
 use crate::{

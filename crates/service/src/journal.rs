@@ -2,6 +2,8 @@
 //!
 //! All times are on the harness's clock.
 
+mod shares;
+
 use crate::{
     gateway::Exit,
     input::{self, InputRecord},
@@ -13,6 +15,7 @@ use protocol::{
     api::{self, Api},
     error_code::ErrorCode,
     ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence},
+    share::AcknowledgeType,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -82,6 +85,8 @@ pub enum ExchangeKind {
     Offsets {
         is_fenced: bool,
     },
+    /// The acknowledgements in a ShareAcknowledge or a ShareFetch request.
+    Acknowledgements,
     End {
         commits: bool,
     },
@@ -113,11 +118,14 @@ pub struct Part {
     pub error: Option<ErrorCode>,
     /// What a broker recognizes the retry of an idempotent write by.
     pub sequence: Option<(ProducerId, ProducerEpoch, Sequence)>,
+    /// How often a share group has acquired the fetched records.
+    pub delivery_count: Option<i64>,
+    pub acknowledgement: Option<AcknowledgeType>,
 }
 
 impl Part {
     pub fn new(tp: PartitionName, ids: Vec<String>, offset: i64) -> Self {
-        Self { tp, ids, offset, error: None, sequence: None }
+        Self { tp, ids, offset, error: None, sequence: None, delivery_count: None, acknowledgement: None }
     }
 }
 
@@ -179,6 +187,10 @@ pub struct PartitionProgress {
     pub position: Option<(usize, i64)>,
     /// The highest position and the highest commit so far. Reaching them again is no progress.
     furthest: (i64, i64),
+    /// Whether a share group reads it. Such a group has no position.
+    pub is_shared: bool,
+    /// The id at each offset that a ShareFetch has returned.
+    pub acquired: SortedMap<i64, String>,
 }
 
 impl PartitionProgress {
@@ -194,7 +206,7 @@ impl PartitionProgress {
     /// Returns the offset below which the service will not process input again. A Fetch names no group, so it shows that
     /// only if there is no second one.
     pub fn passed(&self) -> i64 {
-        self.committed().max(if self.groups.len() > 1 { 0 } else { self.resumed_at })
+        self.committed().max(if self.groups.len() > 1 || self.is_shared { 0 } else { self.resumed_at })
     }
 
     /// Returns whether an offset is passed, or is the last and has been committed as itself instead of plus one.
@@ -202,8 +214,13 @@ impl PartitionProgress {
         offset < self.passed() || (offset == self.end - 1 && offset == self.committed())
     }
 
+    pub fn is_read(&self) -> bool {
+        self.position.is_some() || self.is_shared
+    }
+
+    /// Returns whether no input is left to fetch. A share group delivers each record again until that is finished.
     pub fn is_delivered(&self) -> bool {
-        self.position.map_or(self.committed(), |(_, offset)| offset) >= self.end
+        self.position.filter(|_| !self.is_shared).map_or(self.committed(), |(_, offset)| offset) >= self.end
     }
 }
 
@@ -237,6 +254,9 @@ pub struct Journal {
     pub outage_ends_at: Duration,
     /// The groups to which gregor has given offsets.
     pub groups_with_offsets: SortedSet<String>,
+    pub share_groups: SortedSet<String>,
+    /// How long they lock a record.
+    pub lock_duration: Duration,
     /// Whether it has fetched its input with `read_uncommitted`.
     pub reads_uncommitted: bool,
     /// When its effects, or the result of its check, were last seen to change.
@@ -348,7 +368,11 @@ impl Journal {
 
     pub fn deliver(&mut self, at: Duration, process: Process, parts: &[Part]) {
         for part in parts {
-            self.fetch(at, process, &part.tp, part.offset);
+            match part.delivery_count {
+                // The delivery limit bounds this progress, unless leaders keep changing.
+                Some(_) => self.progress(at),
+                None => self.fetch(at, process, &part.tp, part.offset),
+            }
             for id in part.ids.iter().filter(|id| self.ids.contains(*id)) {
                 self.deliveries.entry(id.clone()).or_insert((at, 0)).1 += 1;
             }
@@ -455,7 +479,7 @@ impl Journal {
         let has_second_group = self.partitions.values().any(|partition| partition.groups.len() > 1);
         self.is_each_instance_at_work(now, FIRST_ASSIGNMENT_WAIT)
             && (!has_second_group || now >= self.active_at + ASSIGNMENT_WAIT)
-            && self.partitions.values().all(|it| it.position.is_some())
+            && self.partitions.values().all(PartitionProgress::is_read)
     }
 
     /// Returns whether all instances are at work, and have received all input.
@@ -481,13 +505,16 @@ impl Journal {
         writes.filter_map(move |(entry, exchange)| Some((entry, exchange, exchange.part_with(id)?)))
     }
 
-    /// Returns the first commit that has passed an input. One without a response may have taken effect too.
+    /// Returns the first commit that has passed an input, or the last acknowledgement that has finished it. One without a
+    /// response may have taken effect too.
     pub fn commit_of(&self, id: &str) -> Option<&Entry> {
         let input = self.written.get(id)?;
         let passes = |part: &Part| part.tp == input.tp() && part.offset > input.offset && part.error.is_none();
         let commits =
             |it: &Exchange| matches!(it.kind, ExchangeKind::Offsets { .. }) && it.stage != ExchangeStage::Held;
-        self.exchanges().find(|(_, it)| commits(it) && it.parts.iter().any(passes)).map(|(entry, _)| entry)
+        let finishes = |it: &Exchange| it.parts.iter().any(|part| part.finishes(id) && it.may_have_stored(part));
+        let commit = self.exchanges().find(|(_, it)| commits(it) && it.parts.iter().any(passes));
+        commit.or_else(|| self.exchanges().rfind(|(_, it)| finishes(it))).map(|(entry, _)| entry)
     }
 
     /// Returns how long a run must wait, by how far the outputs and the commits of this one are apart. The margin is

@@ -18,7 +18,15 @@ use std::{fmt, time::Duration};
 /// Kafka's default port. Setups with containers use 19092, 29092 and so on.
 const KAFKA_PORT: u16 = 9_092;
 /// A service cannot do without the APIs that carry its records and its offsets.
-const ESSENTIAL: [ApiKey; 5] = [api::PRODUCE, api::FETCH, api::LIST_OFFSETS, api::OFFSET_COMMIT, api::OFFSET_FETCH];
+const ESSENTIAL: [ApiKey; 7] = [
+    api::PRODUCE,
+    api::FETCH,
+    api::LIST_OFFSETS,
+    api::OFFSET_COMMIT,
+    api::OFFSET_FETCH,
+    api::SHARE_FETCH,
+    api::SHARE_ACKNOWLEDGE,
+];
 /// How many obstacles are kept. A service may ask for ever new topics.
 const OBSTACLES_MAX: usize = 100;
 const NOT_CONNECTED: &str =
@@ -206,7 +214,7 @@ pub fn why_not_ready(journal: &Journal, limit: Duration) -> String {
     const SLOW: &str = "or raise --start-timeout";
     let seconds = limit.as_secs_f64();
     let unread: Vec<String> =
-        journal.partitions.iter().filter(|(_, it)| it.position.is_none()).map(|(tp, _)| tp.to_string()).collect();
+        journal.partitions.iter().filter(|(_, it)| !it.is_read()).map(|(tp, _)| tp.to_string()).collect();
     match journal.instances.iter().find(|(_, status)| !status.has_connected) {
         Some(_) if journal.instances.values().all(|status| !status.has_connected) => {
             format!("it did not connect within {seconds} s: {NOT_CONNECTED}, or --start-timeout for a slow start")

@@ -90,6 +90,8 @@ pub struct Comparison {
     pub retried: Vec<Mismatch>,
     pub reordered: Vec<Inversion>,
     pub aborted: Vec<Mismatch>,
+    /// The inputs that a share group has given up, and that lack a usual output: rejected, exhausted or dead-lettered.
+    pub given_up: SortedMap<String, Fate>,
 }
 
 /// The promise that a service has broken.
@@ -155,7 +157,8 @@ pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
 /// Returns how long a service may make no progress. The timeouts that it has to wait for are added.
 pub fn stall_timeout(scenario: &Scenario, journal: &Journal) -> Duration {
     let waits = scenario.service().is_some_and(|service| service.waits_for_timeouts);
-    let limit = STALL_TIMEOUT.max(scenario.expect.settles_within.unwrap_or_default().0) + journal.grace;
+    let limit =
+        STALL_TIMEOUT.max(scenario.expect.settles_within.unwrap_or_default().0) + journal.grace + journal.lock_duration;
     let lacks_commit = journal.lacks_first_commit() && scenario.service().is_some_and(|it| it.expected.is_none());
     let timeouts = [
         (lacks_commit, FIRST_COMMIT_WAIT - STALL_TIMEOUT),
@@ -189,6 +192,7 @@ impl Comparison {
         } else {
             comparison.find_unprocessed_tail(journal);
         }
+        comparison.find_given_up(&service.dead_letter, journal);
         let repeated = comparison.discount_redelivery(journal);
         comparison.duplicated.extend(repeated.into_iter().filter(|_| service.expected.is_none()));
         if service.ordered {
@@ -239,6 +243,18 @@ impl Comparison {
         };
         self.diverted =
             self.lost.extract_if(.., is_diverted).chain(self.unprocessed.extract_if(.., is_diverted)).collect();
+    }
+
+    fn find_given_up(&mut self, dead_letter: &[String], journal: &Journal) {
+        let lost: SortedSet<&String> = self.lost.iter().map(|lost| &lost.id).collect();
+        for (id, fate) in journal.given_up() {
+            let topics = Vec::from_iter(self.counts.iter().filter(|(_, all)| all.contains_key(&id)).map(|it| it.0));
+            if topics.is_empty() || lost.contains(&id) {
+                self.given_up.insert(id, fate);
+            } else if topics.into_iter().all(|topic| dead_letter.contains(topic)) {
+                self.given_up.insert(id, Fate::DeadLettered);
+            }
+        }
     }
 
     /// Returns the inputs without any output that the service has not shown to be finished with. A filter has
@@ -298,7 +314,8 @@ impl Comparison {
                 (was_received && has_ids, Fate::Filtered),
                 (was_received, Fate::Processed),
             ];
-            tally.add(evidence.into_iter().find_map(|(holds, fate)| holds.then_some(fate)));
+            let given_up = self.given_up.get(id).copied().filter(|_| !unprocessed.contains(id));
+            tally.add(given_up.or(evidence.into_iter().find_map(|(holds, fate)| holds.then_some(fate))));
         }
         tally
     }

@@ -21,14 +21,19 @@ use std::{
     sync::Arc,
 };
 
-/// The properties with which a real service waits seconds, not a minute, for a rebalance or a failover.
-const SHORT_WAITS: [(&str, &str); 11] = [
+/// The properties with which a real service waits seconds, not a minute, for a rebalance, a failover or a lock.
+const SHORT_WAITS: [(&str, &str); 16] = [
     ("gregor.config.limits", "relaxed"),
     ("broker.heartbeat.interval.ms", "400"),
     ("broker.session.timeout.ms", "2000"),
     ("replica.lag.time.max.ms", "2000"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.consumer.heartbeat.interval.ms", "500"),
+    ("group.share.heartbeat.interval.ms", "500"),
+    ("group.share.min.heartbeat.interval.ms", "500"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("group.share.record.lock.duration.ms", "4000"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
     ("offsets.topic.num.partitions", "3"),
     ("transaction.state.log.num.partitions", "3"),
     ("share.coordinator.state.topic.num.partitions", "3"),
@@ -48,7 +53,9 @@ pub fn with_short_waits(scenario: &Scenario) -> Scenario {
     let applies = |name: &str| match name {
         _ if cluster.defaults != Defaults::Gregor || names.contains(name) => false,
         "min.insync.replicas" | "default.replication.factor" => cluster.brokers >= 3,
-        _ => ["broker.", "group.consumer."].into_iter().all(|prefix| !name.starts_with(prefix) || !sets(prefix)),
+        _ => ["broker.", "group.consumer.", "group.share."]
+            .into_iter()
+            .all(|prefix| !name.starts_with(prefix) || !sets(prefix)),
     };
     for (name, value) in SHORT_WAITS.into_iter().filter(|(name, _)| applies(name)) {
         scenario.cluster.properties.set(name, value);

@@ -15,9 +15,9 @@ use sim::{external::ServiceProfile, search::swarm::KeyedRng};
 pub const STALLED: &str = "stalled";
 
 /// The APIs that decide the fate of a record.
-const DECISIVE: [&str; 4] = ["Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn"];
+const DECISIVE: [&str; 5] = ["Produce", "OffsetCommit", "ShareAcknowledge", "TxnOffsetCommit", "EndTxn"];
 /// The other APIs that a service uses for each batch. It uses the rest when it starts, or on a timer.
-const OF_EACH_BATCH: [&str; 3] = ["Fetch", "AddPartitionsToTxn", "AddOffsetsToTxn"];
+const OF_EACH_BATCH: [&str; 4] = ["Fetch", "ShareFetch", "AddPartitionsToTxn", "AddOffsetsToTxn"];
 /// The requests at which to inject a fault. The second comes first, because the first meets a group without offsets.
 const ORDINALS: [u64; 3] = [2, 1, 3];
 const DOWNTIME_MS: u64 = 100;
@@ -151,6 +151,16 @@ impl Planner<'_> {
         self.count(Trigger::Before(api, 1)) > 0
     }
 
+    /// Returns the API by which the service gets its input.
+    fn fetch_api(&self) -> &'static str {
+        if self.profile.lock_ms.is_some() { "ShareFetch" } else { "Fetch" }
+    }
+
+    /// Returns the API by which the service finishes its input, outside a transaction.
+    pub(crate) fn commit_api(&self) -> &'static str {
+        if self.profile.lock_ms.is_some() { "ShareAcknowledge" } else { "OffsetCommit" }
+    }
+
     /// Returns the trigger at the request that has this place in [`ORDINALS`], if the service sends that many.
     fn trigger(&self, at: fn(&'static str, u64) -> Trigger, api: &'static str, round: usize) -> Option<Trigger> {
         ORDINALS.into_iter().filter(|nth| *nth <= self.count(at(api, 1))).nth(round).map(|nth| at(api, nth))
@@ -198,13 +208,16 @@ impl Planner<'_> {
         let mut add = |verb: &str, at: Trigger, step| {
             all.push(self.plan(Stage::Process, format!("{verb} {}", at.describe()), at, [step]));
         };
-        let fetch = self.trigger(Trigger::After, "Fetch", round);
+        let fetch = self.trigger(Trigger::After, self.fetch_api(), round);
         if let Some(at) = fetch.filter(|_| round == 0 && self.tries_aborted_input()) {
             add("abort an input transaction", at, at.step("aborted-input", None));
         }
         let around = |api| [Trigger::Before, Trigger::After].map(|at| self.trigger(at, api, round));
         for at in DECISIVE.into_iter().flat_map(around).flatten().chain(fetch) {
             add("kill", at, at.kill());
+        }
+        if let Some((at, lock_ms)) = fetch.zip(self.profile.lock_ms) {
+            add("pause until the locks expire", at, at.step("client-pause", Some(lock_ms + DELAY_MS)));
         }
         if let Some(at) = self.trigger(Trigger::Before, "Produce", round).or(fetch) {
             add("SIGTERM", at, at.step("client-restart", Some(DOWNTIME_MS)));
@@ -233,17 +246,17 @@ impl Planner<'_> {
         let interval_ms =
             COMMIT_INTERVAL_MS.max(self.base.expect.settles_within.unwrap_or_default().0.as_millis() as u64);
         let plan = |(nth, commits, topic): (u64, u64, Option<&String>)| {
-            let commit = Trigger::After("OffsetCommit", commits + 1);
+            let commit = Trigger::After(self.commit_api(), commits + 1);
             let hold = Trigger::Before("Produce", nth).hold("Produce", interval_ms);
             let hold = TimelineStep { until: Some(commit.condition()), topic: topic.cloned(), ..hold };
             let which = topic.map_or(nth.to_string(), |topic| format!("to {topic}"));
             let name = format!("hold Produce {which} until a commit, then kill");
             // A service that commits before it writes gives the hold no chance.
-            let steps = if self.uses("OffsetCommit") { [commit.kill(), hold] } else { [hold, commit.kill()] };
+            let steps = if self.uses(self.commit_api()) { [commit.kill(), hold] } else { [hold, commit.kill()] };
             Plan { name: name.clone(), ..self.plan(Stage::Process, name, commit, steps) }
         };
         // Automatic commits may be on although a run has seen none, even beside transactions.
-        let may_commit = self.uses("OffsetCommit") || self.profile.joins_group;
+        let may_commit = self.uses(self.commit_api()) || self.profile.joins_group;
         all.filter(|(nth, ..)| may_commit && *nth <= self.count(Trigger::Before("Produce", 1))).map(plan).collect()
     }
 
@@ -253,7 +266,7 @@ impl Planner<'_> {
         let mut all = Vec::new();
         for api in DECISIVE.into_iter().chain(OF_EACH_BATCH) {
             // A Fetch is sent long before its records exist.
-            let at = if api == "Fetch" { Trigger::After } else { Trigger::Before };
+            let at = if api.ends_with("Fetch") { Trigger::After } else { Trigger::Before };
             // Which records a failed write takes with it depends on its place in a batch, so each is a kind of its own.
             let rounds = if api != "Produce" { round..round + 1 } else { 0..ORDINALS.len() * usize::from(round == 0) };
             for (round, at) in rounds.filter_map(|round| Some((round, self.trigger(at, api, round)?))) {
@@ -299,8 +312,8 @@ impl Planner<'_> {
     fn restart_for(&self, api: &str) -> Option<Trigger> {
         let nth = if api == "ListOffsets" { 1 } else { 2 };
         let is_early = |at: &Trigger| self.count(*at) > 2 && (nth > 1 || matches!(at, Trigger::After("Fetch", _)));
-        let all = ["EndTxn", "OffsetCommit", "Fetch"].map(|api| Trigger::After(api, nth));
-        let first = [Trigger::After("Fetch", 1), Trigger::Before("Produce", 1)];
+        let all = ["EndTxn", self.commit_api(), self.fetch_api()].map(|api| Trigger::After(api, nth));
+        let first = [Trigger::After(self.fetch_api(), 1), Trigger::Before("Produce", 1)];
         all.into_iter().find(is_early).or(first.into_iter().find(|at| self.count(*at) > 0))
     }
 
@@ -333,7 +346,8 @@ impl Planner<'_> {
         let written = self.trigger(Trigger::Before, "Produce", round).and_then(|at| {
             Some((at, self.profile.produced_partitions.get(at.nth() as usize - 1).filter(|tp| !tp.is_empty())?.clone()))
         });
-        let read = self.trigger(Trigger::After, "Fetch", round).map(|at| (at, format!("{}-0", self.service().topic)));
+        let read =
+            self.trigger(Trigger::After, self.fetch_api(), round).map(|at| (at, format!("{}-0", self.service().topic)));
         let leader = |(at, tp): &(Trigger, String), fault| (*at, format!("leader of {tp}"), fault);
         // The other faults at further requests are left to the combinations.
         let faults = CLUSTER_FAULTS.into_iter().take(if round == 0 { CLUSTER_FAULTS.len() } else { 1 });
@@ -341,7 +355,9 @@ impl Planner<'_> {
             Vec::from_iter(faults.filter_map(|fault| Some(leader(written.as_ref().or(read.as_ref())?, fault))));
         if round == 0 {
             all.extend(written.and(read).map(|read| leader(&read, "kill")));
-            let coordinators = [("OffsetCommit", "group coordinator"), ("EndTxn", "transaction coordinator")];
+            let acknowledge = self.trigger(Trigger::Before, "ShareAcknowledge", 0);
+            all.extend(acknowledge.map(|at| (at, format!("share coordinator of {}-0", self.service().topic), "kill")));
+            let coordinators = [(self.commit_api(), "group coordinator"), ("EndTxn", "transaction coordinator")];
             for (api, node) in coordinators.into_iter().filter(|(api, _)| *api == "EndTxn" || self.profile.joins_group)
             {
                 all.extend(self.trigger(Trigger::Before, api, 0).map(|at| (at, node.to_owned(), "kill")));
@@ -356,7 +372,8 @@ impl Planner<'_> {
 
     fn rebalances(&self, round: usize) -> Vec<Plan> {
         let mut all = Vec::new();
-        let Some(fetch) = self.trigger(Trigger::After, "Fetch", round).filter(|_| self.service().clients > 1) else {
+        let Some(fetch) = self.trigger(Trigger::After, self.fetch_api(), round).filter(|_| self.service().clients > 1)
+        else {
             return all;
         };
         let before = DECISIVE.into_iter().filter_map(|api| self.trigger(Trigger::Before, api, round));
@@ -400,7 +417,7 @@ impl Planner<'_> {
 
     fn draw_step(&self, draws: &KeyedRng, nth: u64) -> Option<TimelineStep> {
         let before = DECISIVE.into_iter().map(|api| Trigger::Before(api, 0));
-        let after = DECISIVE.into_iter().chain(["Fetch"]).map(|api| Trigger::After(api, 0));
+        let after = DECISIVE.into_iter().chain([self.fetch_api()]).map(|api| Trigger::After(api, 0));
         let possible: Vec<Trigger> = before.chain(after).filter(|trigger| self.count(*trigger) > 0).collect();
         let kind = *Some(&possible).filter(|all| !all.is_empty()).map(|all| draws.pick("trigger", nth, all))?;
         let ordinal = draws.between("ordinal", nth, 1, self.count(kind));
@@ -485,6 +502,26 @@ mod tests {
         let first = plans.iter().take(4).map(|plan| (plan.stage, plan.scenario.service().unwrap().clients));
         let expected = [(Stage::Process, 1), (Stage::Requests, 1), (Stage::Cluster, 1), (Stage::Rebalances, 2)];
         assert_eq!(Vec::from_iter(first), expected);
+    }
+
+    #[test]
+    fn share_consumer_gets_faults_at_its_fetches_acknowledgements_and_locks() {
+        let used = profile(&["ShareFetch", "ShareAcknowledge", "ShareGroupHeartbeat", "Produce"].map(|api| (api, 6)));
+        let (base, profile) = (base(1), ServiceProfile { lock_ms: Some(4_000), ..used });
+        let planner = planner(&base, &profile);
+        let plans = planner.enumerate(&planner);
+        for name in [
+            "hold Produce 1 until a commit, then kill",
+            "kill after ShareAcknowledge 2",
+            "pause until the locks expire after ShareFetch 2",
+            "NOT_LEADER_OR_FOLLOWER for ShareFetch 2",
+            "15s outage of ShareGroupHeartbeat after a kill",
+            "leader: kill after ShareFetch 2",
+            "share coordinator: kill before ShareAcknowledge 2",
+        ] {
+            let text = plans.iter().find(|plan| plan.name == name).expect(name).scenario.to_toml();
+            assert!(Scenario::parse(&text).is_ok() && text.contains("(Share"), "{text}");
+        }
     }
 
     #[test]

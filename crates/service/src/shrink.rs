@@ -83,7 +83,7 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     // Holds come first, and of those the one that waits for the first commit, which depends on no measured count.
     plans.sort_by_cached_key(|plan| {
         let until = plan.scenario.timeline.iter().find_map(|step| step.until.clone());
-        let until = until.filter(|condition| condition.contains("OffsetCommit"));
+        let until = until.filter(|condition| condition.contains(planner.commit_api()));
         (until.is_none(), until)
     });
     let others = plans.into_iter().map(|plan| scripted(&plan.scenario)).filter(|other| other.timeline != base.timeline);

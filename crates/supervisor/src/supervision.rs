@@ -4,6 +4,7 @@ mod clients;
 mod readiness;
 mod selection;
 
+pub use clients::leave_share_group;
 pub use readiness::Readiness;
 pub use selection::SelectorContext;
 

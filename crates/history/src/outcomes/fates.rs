@@ -32,6 +32,10 @@ pub enum Fate {
     DeadLettered,
     /// A share group received the record, and finished it without processing it or writing a dead letter.
     GivenUp,
+    /// The same for a service, which rejected the record.
+    Rejected,
+    /// The same for a service, at the delivery limit.
+    Exhausted,
     /// The reader passed the record while it was in the log.
     Skipped,
     /// The record was deleted before the reader got it. That includes a tombstone for a value that it has processed.

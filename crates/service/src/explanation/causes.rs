@@ -6,6 +6,7 @@ use crate::{
     journal::{Entry, EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process},
     oracle::{Breach, Mismatch},
 };
+use history::outcomes::Fate;
 use protocol::{api, wording::counted_as};
 use scenario::EFFECTS;
 
@@ -34,11 +35,18 @@ impl Evidence<'_> {
         let is_retried = self.comparison.retried.iter().any(|retried| retried.id == id);
         match breach {
             Breach::Lost => {
-                self.why_skipped(id).or_else(|| self.why_write_was_lost(id)).unwrap_or_else(|| self.why_unwritten(id))
+                let passed = self.why_given_up(id).or_else(|| self.why_skipped(id));
+                passed.or_else(|| self.why_write_was_lost(id)).unwrap_or_else(|| self.why_unwritten(id))
             }
             Breach::Retried | Breach::Duplicated if is_retried => self.why_retried(id),
             Breach::Retried | Breach::Duplicated => self.why_reprocessed(id),
+            Breach::Reordered if self.journal.is_shared() => uncured("A share group keeps no order between records."),
             Breach::Reordered => self.why_reordered(id),
+            Breach::AbortedRead if self.journal.is_shared() && self.journal.reads_uncommitted => cured(
+                "The share group reads uncommitted records, and has delivered one whose transaction was aborted."
+                    .into(),
+                "Set share.isolation.level=read_committed for the group, and search with it as --group-config.",
+            ),
             Breach::AbortedRead if self.journal.reads_uncommitted => cured(
                 "The service fetches with read_uncommitted, and has processed a record whose transaction was aborted."
                     .into(),
@@ -118,6 +126,24 @@ impl Evidence<'_> {
                 Some((entry, exchange.parts.iter().find(is_twin).filter(|part| exchange.has_accepted(part))?))
             })
         })
+    }
+
+    /// Explains the loss of an input that no member of a share group has accepted.
+    fn why_given_up(&self, id: &str) -> Option<Cause> {
+        let (text, cure) = match self.comparison.given_up.get(id)? {
+            Fate::Rejected => (
+                format!("The service rejected {id}, so the group dropped it."),
+                "Reject only a record that no retry can process, or give the group a dead-letter topic.",
+            ),
+            _ => (
+                format!(
+                    "{id} reached the group's delivery limit, so the group dropped it. Each release, expired lock and \
+                     restart uses up a delivery."
+                ),
+                "Wait out a failure before you poll again, or give the group a dead-letter topic.",
+            ),
+        };
+        Some(Cause { text, cure: self.service.group_dead_letter_topic().is_none().then_some(cure) })
     }
 
     /// Explains the loss of an input that a process has jumped over.
@@ -209,7 +235,10 @@ impl Evidence<'_> {
         };
         let mut later = self.journal.exchanges().filter(|(it, _)| it.process == commit.process && it.at > input.at);
         let when = self.after_hit(commit);
-        if !self.journal.is_alive(commit.process) {
+        if self.journal.is_shared() {
+            let text = format!("The service accepted {id} before its output was stored.{when}");
+            cured(text, "Accept a record only when its output is stored. In implicit mode, the next poll accepts it.")
+        } else if !self.journal.is_alive(commit.process) {
             let text = format!("The service committed {id} before its output was stored, and then its process ended.");
             cured(text + &when, "Commit a record only when its output is acknowledged or stored.")
         } else if received_by.iter().any(|it| it.instance == commit.process.instance && *it != commit.process) {
@@ -260,6 +289,8 @@ impl Evidence<'_> {
             cured(text, "Commit the offset of the last processed record plus one.")
         } else if first.is_some_and(|first| first.topic == EFFECTS) {
             uncured(format!("{again} when the effect took place. Kafka cannot undo an effect outside it."))
+        } else if self.journal.is_shared() {
+            uncured(format!("{again} when the output was written. A share group delivers at least once."))
         } else if !self.has_sent(is_transactional) {
             let text =
                 format!("{again} when the output was written. Without transactions, Kafka delivers at least once.");

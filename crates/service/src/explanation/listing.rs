@@ -3,7 +3,7 @@
 use super::{Evidence, listed};
 use crate::journal::{Entry, EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process};
 use collections::SortedSet;
-use protocol::{api, error_code::ErrorCode};
+use protocol::{api, error_code::ErrorCode, share::AcknowledgeType};
 
 /// How many lines are shown from the start of a long listing, and from its end.
 const HEAD_LINES: usize = 12;
@@ -57,6 +57,7 @@ impl Evidence<'_> {
                 ExchangeKind::Read | ExchangeKind::Write { .. } if exchange.part_with(id).is_none() => false,
                 ExchangeKind::Read => holding.insert(entry.process) | true,
                 ExchangeKind::Write { .. } => true,
+                ExchangeKind::Acknowledgements => exchange.part_with(id).is_some(),
                 ExchangeKind::Membership => exchange.error != Some(ErrorCode::MemberIdRequired),
                 ExchangeKind::Offsets { .. } if stops_at => holding.contains(&entry.process),
                 ExchangeKind::Offsets { .. } => passes.is_some_and(|part| match exchange.has_accepted(part) {
@@ -104,9 +105,13 @@ impl Evidence<'_> {
             ExchangeKind::Read => {
                 let offset =
                     id.and_then(|id| Some(format!(" ({id} has offset {})", self.journal.written.get(id)?.offset)));
+                let again = |part: &Part| match part.delivery_count {
+                    Some(count @ 2..) => format!(", delivery {count}"),
+                    _ => String::new(),
+                };
                 format!(
                     "returns {}{}",
-                    each(&|part| format!("{} from {}", listed(&part.ids), part.tp)),
+                    each(&|part| format!("{} from {}{}", listed(&part.ids), part.tp, again(part))),
                     offset.unwrap_or_default()
                 )
             }
@@ -124,6 +129,11 @@ impl Evidence<'_> {
                 each(&|part| format!("{} at {}", part.tp, part.offset))
                     + if is_remarkable { ", without a generation" } else { "" }
             }
+            ExchangeKind::Acknowledgements => each(&|part| match part.acknowledgement {
+                Some(AcknowledgeType::Release) => format!("releases {}", listed(&part.ids)),
+                Some(AcknowledgeType::Reject) => format!("rejects {}", listed(&part.ids)),
+                _ => format!("accepts {}", listed(&part.ids)),
+            }),
             ExchangeKind::End { commits } => if commits { "commits" } else { "aborts" }.into(),
             ExchangeKind::ResetToEnd => format!("asks for the end of {}", each(&|part| part.tp.to_string())),
             ExchangeKind::Membership | ExchangeKind::Incidental => String::new(),

@@ -121,8 +121,9 @@ impl Note {
     /// Returns the key of the request, or of its response once that has been read.
     fn key(&self) -> MessageKey {
         // A consumer polls all the time, so only a response with records says anything.
-        let is_empty_fetch = self.key.api.key == api::FETCH && self.answered.get().is_some_and(|it| it.entry.is_none());
-        let entry = self.answered.get().unwrap_or(&self.request).entry;
+        let is_fetch = [api::FETCH, api::SHARE_FETCH].contains(&self.key.api.key);
+        let is_empty_fetch = is_fetch && self.answered.get().is_some_and(|it| it.entry.is_none());
+        let entry = self.answered.get().and_then(|it| it.entry).or(self.request.entry);
         MessageKey { is_unrelated: self.key.is_unrelated || is_empty_fetch, entry, ..self.key.clone() }
     }
 }
@@ -130,17 +131,17 @@ impl Note {
 impl ServiceConnection {
     /// Counts a message, and holds it while the timeline reacts and while a fault says so.
     async fn pass(&self, direction: Direction, key: &MessageKey) {
-        let (shared, instance, api) = (&self.shared, key.process.instance, key.api.key);
+        let (shared, instance) = (&self.shared, key.process.instance);
         let (has_begun, is_awaited) = {
             let state = shared.state.lock();
-            (state.began_at.is_some(), state.traffic.is_awaited(direction, api))
+            (state.began_at.is_some(), key.counts_as().any(|api| state.traffic.is_awaited(direction, api)))
         };
-        if has_begun && !key.is_unrelated {
+        if has_begun && key.counts_as().count() > 0 {
             let gate = if is_awaited { Some(shared.gate.lock().await) } else { None };
             shared.update(|state| {
                 if state.journal.is_alive(key.process) {
                     let exchange = key.entry.and_then(|entry| state.journal.exchange_mut(entry));
-                    state.traffic.add(direction, api, instance, exchange.as_deref());
+                    key.counts_as().for_each(|api| state.traffic.add(direction, api, instance, exchange.as_deref()));
                 }
             });
             if gate.is_some() {
@@ -204,6 +205,7 @@ impl Interceptor for ServiceConnection {
             entry: request.entry,
             subjects,
             is_unrelated: request.is_unrelated,
+            is_piggybacked: head.api_key == api::SHARE_FETCH && request.entry.is_some(),
         };
         let in_flight = request.entry.filter(|_| !request.is_incidental).map(|_| self.shared.in_flight.clone());
         self.waiting.send_replace(Some(key.clone()));
@@ -232,7 +234,10 @@ impl Interceptor for ServiceConnection {
     }
 
     fn on_delivery(&self, note: &Self::Note, head: &RequestHead, frame: Bytes) -> Bytes {
-        if let Some(entry) = note.as_ref().and_then(|note| self.read_response(note, head, &frame).entry) {
+        // A ShareFetch has an entry for its acknowledgements, and another for its records.
+        let answered = note.as_ref().and_then(|note| self.read_response(note, head, &frame).entry);
+        let requested = note.as_ref().and_then(|note| note.request.entry).filter(|entry| Some(*entry) != answered);
+        for entry in requested.into_iter().chain(answered) {
             // A fault may have replaced the records with an error.
             let error = response_errors(head, &frame).first().copied();
             self.shared.update(|state| {

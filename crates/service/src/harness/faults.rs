@@ -35,14 +35,24 @@ pub struct MessageKey {
     pub subjects: Subjects,
     /// Whether it has nothing to do with the input. Only a fault that names its topic affects it.
     pub is_unrelated: bool,
+    /// Whether it is a ShareFetch that acknowledges input. Conditions and faults also take it for a ShareAcknowledge.
+    pub is_piggybacked: bool,
+}
+
+impl MessageKey {
+    /// Returns the APIs for which the message counts.
+    pub fn counts_as(&self) -> impl Iterator<Item = ApiKey> {
+        let own = (!self.is_unrelated).then_some(self.api.key);
+        own.into_iter().chain(self.is_piggybacked.then_some(api::SHARE_ACKNOWLEDGE))
+    }
 }
 
 impl MessageFilter {
     fn matches(&self, message: &MessageKey) -> bool {
-        self.api == message.api.key
+        let is_named = self.api == message.api.key && self.selection.topic.is_some();
+        (is_named || message.counts_as().any(|api| api == self.api))
             && self.instance.is_none_or(|own| own == message.process.instance)
             && self.selection.matches(&message.subjects)
-            && (self.selection.topic.is_some() || !message.is_unrelated)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
     gateway::{Exit, HostCommand, ProcessSignal},
     journal::EntryKind,
 };
-use client::{Admin, ClientError, Cluster, cluster::ConnectionPurpose};
+use client::{Admin, ClientError, Cluster, admin::GroupType, cluster::ConnectionPurpose};
 use collections::{SortedMap, SortedSet};
 use protocol::messages::{GroupId, LeaveGroupRequest, StrBytes, leave_group_request::MemberIdentity};
 use runtime::{
@@ -203,13 +203,23 @@ async fn remove_members(
     }
     let mut is_any_removed = false;
     for (group, described) in admin.describe_groups(&groups.keys().cloned().collect()).await {
-        let coordinator = match described {
+        let described = match described {
             Err(error) if error.code() == Some(client::ErrorCode::GroupIdNotFound) => continue,
-            described => described?.coordinator,
+            described => described?,
         };
+        let connection = cluster.connection(described.coordinator, ConnectionPurpose::General, REQUEST_TIMEOUT).await?;
+        if described.group_type == GroupType::Share {
+            let ids = described.members.iter().map(|member| member.member_id.to_string());
+            for id in ids.filter(|id| members.contains(&(group.clone(), id.clone()))).collect::<Vec<_>>() {
+                let request = supervisor::leave_share_group(&group, &id);
+                let response = connection.call_with_timeout(&request, REQUEST_TIMEOUT).await?;
+                ClientError::from_code(response.error_code, None).map_or(Ok(()), Err)?;
+                is_any_removed = true;
+            }
+            continue;
+        }
         let request = LeaveGroupRequest::default().with_members(groups.remove(&group).unwrap_or_default());
         let request = request.with_group_id(GroupId(StrBytes::from_string(group)));
-        let connection = cluster.connection(coordinator, ConnectionPurpose::General, REQUEST_TIMEOUT).await?;
         let response = connection.call_with_timeout(&request, REQUEST_TIMEOUT).await?;
         ClientError::from_code(response.error_code, None).map_or(Ok(()), Err)?;
         is_any_removed |= response.members.iter().any(|member| member.error_code == 0);

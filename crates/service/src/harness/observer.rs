@@ -1,14 +1,14 @@
 //! Leads a service through a run: prepares the cluster, waits until the service reads its input, follows its progress,
 //! and judges it once it has come to rest.
 
-use super::{Shared, State, connection, feeder, now};
+use super::{Shared, State, connection, feeder, now, share_groups};
 use crate::{
     explanation::{Evidence, output_paragraph},
     gateway::TOOLS,
     input,
     oracle::{self, Breach, Comparison, Observation, QUIET_MIN, inputs_in},
 };
-use client::{Admin, Cluster};
+use client::{Admin, Cluster, ErrorCode};
 use collections::SortedSet;
 use history::outcomes::{Fate, Fates, OutcomeName};
 use protocol::wording::counted_as;
@@ -33,6 +33,7 @@ pub async fn run(shared: Arc<Shared>) {
     shared.connect_to_host();
     task::spawn("proxy", connection::serve(shared.clone(), TOOLS));
     task::spawn("aborted-input", feeder::abort_on_request(shared.clone()));
+    task::spawn("share-offsets", share_groups::follow(shared.clone()));
     let result = runtime::select! {
         (why, output) = shared.until(|state| state.problem.clone()) => match shared.state.lock().journal.has_had_fault() {
             true => failed(FailureKind::Service, "unfinished", why, &output),
@@ -81,6 +82,9 @@ async fn lead(shared: &Shared, cluster: &Cluster) -> ServiceResult {
             return unusable(crate::obstacle::why_not_ready(&shared.state.lock().journal, limit), "");
         }
         shared.pause().await;
+    }
+    if !shared.service.group_properties.is_empty() && !shared.state.lock().journal.is_shared() {
+        return unusable("it reads its input in no share group: remove --group-config".into(), "");
     }
     shared.report(ServiceProgress::Busy);
     shared.until(|state| state.began_at).await;
@@ -294,9 +298,21 @@ impl Shared {
         let doubtful = if self.service.expected.is_none() { comparison.doubtful_inputs(journal).len() } else { 0 };
         let (retried, diverted, ordered) =
             (inputs_in(&comparison.retried), inputs_in(&comparison.diverted), self.service.ordered);
+        let dropped = |fate| {
+            let has_output = |id: &String| comparison.counts.values().any(|counts| counts.contains_key(id));
+            comparison.given_up.iter().filter(|(id, own)| **own == fate && !has_output(id)).count()
+        };
+        let [rejected, exhausted] = [Fate::Rejected, Fate::Exhausted].map(dropped);
+        let has_lost_lock = journal.exchanges().any(|(_, it)| it.error == Some(ErrorCode::InvalidRecordState));
         let all = [
             (retried > 0, format!("{} duplicated without redelivery", records(retried))),
             (diverted > 0, format!("{} written to a dead-letter topic instead of the usual one", records(diverted))),
+            (rejected > 0, format!("{} rejected, without a dead letter", records(rejected))),
+            (exhausted > 0, format!("{} dropped at the delivery limit, without a dead letter", records(exhausted))),
+            (
+                has_lost_lock && !journal.has_had_fault(),
+                "locks expired without a fault: write --group-config share.record.lock.duration.ms=30000".into(),
+            ),
             (
                 doubtful > 0,
                 format!(

@@ -4,6 +4,7 @@ use super::Shared;
 use crate::{
     gateway::{Exit, HostCommand, ToolResult},
     input,
+    journal::Journal,
     oracle::{Observation, Output},
 };
 use client::{Cluster, Consumer, ConsumerOptions, ConsumerRecord, IsolationLevel, PartitionIndex, PartitionName};
@@ -18,6 +19,12 @@ const TOOL_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a read of the output may make no progress.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const FETCH_WAIT: Duration = Duration::from_millis(5);
+
+/// Returns the input for which a broker has written a dead letter. By default that has only headers (KIP-1191).
+fn source_of_dead_letter(journal: &Journal, record: &ConsumerRecord) -> Option<String> {
+    let (_, tp, offset) = history::clients::dead_letter_origin(record)?;
+    journal.partitions.get(&tp)?.acquired.get(&offset.0).cloned()
+}
 
 impl Shared {
     /// Runs the command of the key `name`, and returns its standard output. The error says how it has failed, and has
@@ -99,7 +106,8 @@ impl Shared {
                 ));
             }
         }
-        let ids = journal.ids_in(&contents, value.as_deref());
+        let ids = source_of_dead_letter(journal, record)
+            .map_or_else(|| journal.ids_in(&contents, value.as_deref()), |id| vec![id]);
         observation.outputs.push(Output { topic: topic.to_string(), partition: partition.0, ids });
     }
 

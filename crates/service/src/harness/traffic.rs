@@ -1,5 +1,7 @@
 //! Pure. Reads a service's messages: counts them for the conditions of the timeline, and enters them in the journal.
 
+mod shares;
+
 use crate::{
     input::{self, ID_HEADER},
     journal::{EntryKind, Exchange, ExchangeKind, ExchangeStage, Journal, Part, Process},
@@ -64,6 +66,8 @@ pub struct RequestNote {
 #[derive(Default)]
 pub struct Traffic {
     outputs: Vec<String>,
+    /// Whether the isolation level of the service's share groups is `read_committed`.
+    shares_committed: bool,
     conditions: Vec<Measure>,
     /// The number of requests (`true`) or responses of each API, and the instance of the latest.
     counts: SortedMap<(bool, ApiKey), (u64, usize)>,
@@ -92,6 +96,11 @@ fn batches(partition: &Struct) -> Vec<(BatchHeader, Vec<Record>)> {
     record_batch::batches(bytes).map_while(Result::ok).map(decoded).collect()
 }
 
+fn id_of(record: &Record) -> Option<String> {
+    let header = record.headers.iter().find(|header| header.key == ID_HEADER)?;
+    Some(String::from_utf8_lossy(header.value.as_deref()?).into())
+}
+
 impl Message<'_> {
     fn partitions(&self) -> impl Iterator<Item = (PartitionName, &Struct)> {
         let all = partition_structs(self.body, self.names).into_iter();
@@ -108,7 +117,9 @@ impl Message<'_> {
 impl Traffic {
     pub fn new(scenario: &Scenario) -> Self {
         let outputs = scenario.service().map(|service| service.output.clone()).unwrap_or_default();
-        Self { outputs, conditions: scenario.condition_measures().collect(), ..Self::default() }
+        let level = scenario.service().and_then(|service| service.group_properties.get("share.isolation.level"));
+        let shares_committed = level.is_some_and(|level| level == "read_committed");
+        Self { outputs, shares_committed, conditions: scenario.condition_measures().collect(), ..Self::default() }
     }
 
     fn is_output(&self, tp: &PartitionName) -> bool {
@@ -143,7 +154,8 @@ impl Traffic {
         let ids = exchange.into_iter().flat_map(|exchange| &exchange.parts).flat_map(|part| &part.ids);
         self.carried.extend(ids.map(|id| (api, id.clone())));
         if self.count(&Measure::Requests(api::PRODUCE)) < 2 {
-            self.profile.commits_before_second_produce = self.count(&Measure::Responses(api::OFFSET_COMMIT));
+            self.profile.commits_before_second_produce = self.count(&Measure::Responses(api::OFFSET_COMMIT))
+                + self.count(&Measure::Responses(api::SHARE_ACKNOWLEDGE));
         }
         if (direction, api) == (Direction::Request, api::PRODUCE)
             && self.profile.produced_partitions.len() < PROFILED_REQUESTS
@@ -164,6 +176,7 @@ impl Traffic {
             responses: counts(false),
             joins_group: self.first_group.is_some(),
             reads_uncommitted: journal.reads_uncommitted,
+            lock_ms: journal.is_shared().then_some(journal.lock_duration.as_millis() as u64),
             ..self.profile.clone()
         }
     }
@@ -189,6 +202,7 @@ impl Traffic {
                 }
                 None
             }
+            api::SHARE_FETCH | api::SHARE_ACKNOWLEDGE => self.read_acknowledgements(journal, request),
             api::PRODUCE => self.read_produce(journal, request),
             api::OFFSET_COMMIT | api::TXN_OFFSET_COMMIT => {
                 let generation = number(body, &["generation_id", "generation_id_or_member_epoch"]);
@@ -220,6 +234,7 @@ impl Traffic {
             && match api.key {
                 api::PRODUCE => !self.outputs.is_empty() && !request.partitions().any(|(tp, _)| self.is_output(&tp)),
                 api::OFFSET_COMMIT | api::TXN_OFFSET_COMMIT | api::END_TXN => !journal.partitions.is_empty(),
+                api::SHARE_ACKNOWLEDGE => true,
                 _ => false,
             };
         if !note.is_unrelated && !self.profile.apis.contains(api.name) {
@@ -233,6 +248,12 @@ impl Traffic {
             note.entry = Some(journal.add(at, process, EntryKind::Exchange(Exchange::new(api, kind, parts))));
         }
         note
+    }
+
+    fn read_acknowledgements(&self, journal: &mut Journal, request: Message<'_>) -> Option<(ExchangeKind, Vec<Part>)> {
+        let parts = Some(shares::read_request(journal, request)).filter(|parts| !parts.is_empty())?;
+        journal.reads_uncommitted |= !self.shares_committed;
+        Some((ExchangeKind::Acknowledgements, parts))
     }
 
     fn read_produce(&self, journal: &mut Journal, request: Message<'_>) -> Option<(ExchangeKind, Vec<Part>)> {
@@ -264,7 +285,8 @@ impl Traffic {
     }
 
     fn note_member(&mut self, note: &RequestNote, message: Message<'_>) {
-        let joins = [api::JOIN_GROUP, api::CONSUMER_GROUP_HEARTBEAT].contains(&message.api.key);
+        let joins =
+            [api::JOIN_GROUP, api::CONSUMER_GROUP_HEARTBEAT, api::SHARE_GROUP_HEARTBEAT].contains(&message.api.key);
         if let Some((group, member)) = note.group.clone().zip(text(message.body, &["member_id"])).filter(|_| joins) {
             self.first_group.get_or_insert_with(|| group.clone());
             self.members.entry(message.process.instance).or_default().insert((group, member));
@@ -283,8 +305,19 @@ impl Traffic {
         let Message { at, process, api, .. } = response;
         self.note_member(note, response);
         match (api.key, &note.transactional_id) {
-            (api::FETCH, _) => note.entry = read_fetch(journal, note, response),
-            (api::SYNC_GROUP | api::CONSUMER_GROUP_HEARTBEAT, _) if error.is_none() => {
+            (api::FETCH, _) => note.entry = add_read(journal, response, read_fetch(note, response)),
+            (api::SHARE_FETCH | api::SHARE_ACKNOWLEDGE, _) => {
+                if let Some(exchange) = note.entry.and_then(|entry| journal.exchange_mut(entry)) {
+                    (exchange.stage, exchange.error) = (ExchangeStage::Answered, error);
+                    shares::read_results(exchange, response);
+                }
+                if api.key == api::SHARE_FETCH {
+                    let parts = shares::read_acquired(journal, response);
+                    note.entry = add_read(journal, response, parts);
+                }
+                return;
+            }
+            (api::SYNC_GROUP | api::CONSUMER_GROUP_HEARTBEAT | api::SHARE_GROUP_HEARTBEAT, _) if error.is_none() => {
                 journal.instance(process.instance).joined_at.get_or_insert(at);
             }
             (api::INIT_PRODUCER_ID, Some(id)) if error.is_none() => {
@@ -319,18 +352,20 @@ impl Traffic {
     }
 }
 
-fn read_fetch(journal: &mut Journal, note: &RequestNote, response: Message<'_>) -> Option<usize> {
+fn read_fetch(note: &RequestNote, response: Message<'_>) -> Vec<Part> {
     let mut parts = Vec::new();
     for (tp, partition) in response.partitions() {
         let Some(from) = note.fetch_offsets.get(&tp) else { continue };
         let batches = batches(partition);
         let records = batches.iter().flat_map(|(_, records)| records).filter(|record| record.offset.0 >= *from);
-        let headers = records.flat_map(|record| &record.headers).filter(|header| header.key == ID_HEADER);
-        let ids: Vec<String> =
-            headers.map(|it| String::from_utf8_lossy(it.value.as_deref().unwrap_or_default()).into()).collect();
+        let ids: Vec<String> = records.filter_map(id_of).collect();
         let offset = batches.last().filter(|_| !ids.is_empty()).map(|(header, _)| header.next_offset().0);
         parts.extend(offset.map(|offset| Part::new(tp, ids, offset)));
     }
+    parts
+}
+
+fn add_read(journal: &mut Journal, response: Message<'_>, parts: Vec<Part>) -> Option<usize> {
     let exchange =
         Exchange { stage: ExchangeStage::Answered, ..Exchange::new(response.api, ExchangeKind::Read, parts) };
     (!exchange.parts.is_empty()).then(|| journal.add(response.at, response.process, EntryKind::Exchange(exchange)))

@@ -3,9 +3,10 @@
 use super::*;
 use crate::{
     input::id,
-    journal::{EntryKind, Exchange, ExchangeKind, Part, Process, WrittenInput},
+    journal::{EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process, WrittenInput},
 };
 use client::{PartitionIndex, PartitionName};
+use protocol::{api, error_code::ErrorCode, share::AcknowledgeType};
 
 const FIRST: Process = Process { instance: 1, incarnation: 1 };
 
@@ -239,15 +240,51 @@ fn fetch_of_a_process_that_has_not_asked_for_its_offsets_passes_nothing() {
 fn input_is_not_lost_while_it_waits_in_a_topic_that_the_service_reads() {
     let (mut fixture, retry) = (Fixture::new(ONE_EACH).commit(4), PartitionName::new("retry", PartitionIndex(0)));
     let kind = ExchangeKind::Write { acks: -1, is_idempotent: true, is_transactional: false };
-    let write = Exchange::new(
-        protocol::api::find(protocol::api::PRODUCE).unwrap(),
-        kind,
-        vec![Part::new(retry.clone(), vec![id(3)], 1)],
-    );
-    let write = Exchange { stage: crate::journal::ExchangeStage::Delivered, ..write };
+    let write = Exchange::new(api::find(api::PRODUCE).unwrap(), kind, vec![Part::new(retry.clone(), vec![id(3)], 1)]);
+    let write = Exchange { stage: ExchangeStage::Delivered, ..write };
     fixture.journal.add(Duration::ZERO, FIRST, EntryKind::Exchange(write));
     for (committed, breach) in [(0, None), (1, Some(Breach::Lost))] {
         fixture.journal.relays.insert(retry.clone(), committed);
         assert_eq!(fixture.judge(&[1, 2, 4]).0, breach);
+    }
+}
+
+#[test]
+fn input_of_share_group_has_the_fate_of_its_stored_acknowledgement_once_it_is_passed() {
+    use AcknowledgeType::{Accept, Reject, Release};
+    for (kind, error, output, fate, is_lost) in [
+        (Accept, None, Some("out"), Fate::Processed, false),
+        (Accept, None, None, Fate::Lost, true),
+        (Accept, Some(ErrorCode::RequestTimedOut), None, Fate::Lost, true),
+        (Accept, Some(ErrorCode::InvalidRecordState), None, Fate::Exhausted, true),
+        (Accept, Some(ErrorCode::InvalidRecordState), Some("out"), Fate::Processed, false),
+        (Release, None, None, Fate::Exhausted, true),
+        (Reject, None, None, Fate::Rejected, true),
+        (Reject, None, Some("dlq"), Fate::DeadLettered, false),
+    ] {
+        let Fixture { mut scenario, mut journal } = Fixture::new(ONE_EACH);
+        let service = scenario.service_mut().unwrap();
+        service.output.push("dlq".into());
+        service.dead_letter.push("dlq".into());
+        service.expected.as_mut().unwrap().insert("dlq".into(), OutputCounts::Each(0));
+        journal.share(FIRST, "workers", &tp());
+        let read = Part::new(tp(), vec![id(4)], 4);
+        let acknowledged = Part { acknowledgement: Some(kind), error, ..read.clone() };
+        for (kind, part) in [(ExchangeKind::Read, read), (ExchangeKind::Acknowledgements, acknowledged)] {
+            let exchange = Exchange::new(api::find(api::SHARE_FETCH).unwrap(), kind, vec![part]);
+            let exchange = Exchange { stage: ExchangeStage::Delivered, ..exchange };
+            journal.add(Duration::ZERO, FIRST, EntryKind::Exchange(exchange));
+        }
+        journal.finish_below(Duration::ZERO, "workers", &tp(), 3);
+        assert!(!journal.is_caught_up(Duration::ZERO) && journal.given_up().is_empty());
+        journal.finish_below(Duration::ZERO, "workers", &tp(), 4);
+        assert!(journal.is_caught_up(Duration::ZERO));
+
+        let mut observation = observation(&[1, 2, 3]);
+        observation.outputs.extend(output.map(|topic| Output { topic: topic.into(), partition: 0, ids: vec![id(4)] }));
+        let (comparison, mut expected) = (Comparison::new(&scenario, &journal, &observation), Tally::default());
+        [Fate::Processed; 3].into_iter().chain([fate]).for_each(|fate| expected.add(Some(fate)));
+        assert_eq!(comparison.fates(&journal, &observation), expected, "{kind:?}, {error:?}");
+        assert_eq!(comparison.breach(&scenario, &journal), is_lost.then_some(Breach::Lost), "{kind:?}, {error:?}");
     }
 }

@@ -37,7 +37,7 @@ pub fn errors_of(api: &Api, has_transactions: bool) -> Option<ApiErrors> {
     let (retriable, permanent) = match api.key {
         api::API_VERSIONS | api::SASL_HANDSHAKE | api::SASL_AUTHENTICATE => return None,
         _ if !rejection::only_reads(api) && !rejection::can_withhold(api, false) => return None,
-        api::PRODUCE => (NotLeaderOrFollower, TopicAuthorizationFailed),
+        api::PRODUCE | api::SHARE_FETCH | api::SHARE_ACKNOWLEDGE => (NotLeaderOrFollower, TopicAuthorizationFailed),
         api::METADATA => (LeaderNotAvailable, TopicAuthorizationFailed),
         api::INIT_PRODUCER_ID if !has_transactions => (CoordinatorLoadInProgress, ClusterAuthorizationFailed),
         // The error of a coordinator failover. Clients retry fewer errors here than elsewhere (KAFKA-17267).

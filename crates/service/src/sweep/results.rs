@@ -183,7 +183,8 @@ impl ServiceSearchReport {
                 "aborted input, which its read_uncommitted consumer would receive (--aborted-input)",
             ),
             (
-                planner.profile.joins_group && !planner.profile.apis.iter().any(|api| api.ends_with("OffsetCommit")),
+                planner.profile.joins_group
+                    && !planner.profile.requests.keys().any(|api| api.ends_with(planner.commit_api())),
                 "faults at commits, of which there were none for 70 s (--settles-within, if they are rarer)",
             ),
             (planner.base.cluster.brokers < 3, "faults of the cluster, which need three brokers"),

@@ -10,6 +10,7 @@ use protocol::{
     messages::{
         DescribeConfigsRequest, DescribeConfigsResponse, FetchRequest, FetchResponse, HeartbeatRequest,
         HeartbeatResponse, MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse, Request,
+        ShareFetchRequest, ShareFetchResponse,
         describe_configs_response::DescribeConfigsResult,
         fetch_request::{FetchPartition, FetchTopic},
         fetch_response::{FetchableTopicResponse, PartitionData},
@@ -17,7 +18,7 @@ use protocol::{
         metadata_response::{MetadataResponseBroker, MetadataResponseTopic},
         produce_request::{PartitionProduceData, TopicProduceData},
         produce_response::{PartitionProduceResponse, TopicProduceResponse},
-        topic_name,
+        share_fetch_request, topic_name,
     },
 };
 use runtime::{
@@ -248,6 +249,35 @@ fn fetch_by_topic_id_gets_error_instead_of_records_and_no_session() {
         let partitions = response.responses[0].partitions.iter();
         let got: Vec<_> = partitions.map(|it| (it.partition_index, it.error_code, it.records.clone())).collect();
         assert_eq!(got, [(0, 0, Some("x".into())), (1, NOT_LEADER, Some("".into()))]);
+    });
+}
+
+#[test]
+fn share_fetch_error_takes_unnamed_partition_out_of_session_for_one_request() {
+    block_on_real(async {
+        let (fixture, id) = (Fixture::new().await, runtime::rand::uuid());
+        let (mut client, mut node) = fixture.connect(0).await;
+        client.request("app", 12, &MetadataRequest::default()).await;
+        node.received::<MetadataRequest>().await;
+        let topic = MetadataResponseTopic::default().with_name(Some(topic_name("orders"))).with_topic_id(id);
+        node.respond::<MetadataRequest>(12, &MetadataResponse::default().with_topics(vec![topic])).await;
+        client.frame().await;
+
+        fixture.add(json!({"api": "ShareFetch", "topic": "orders", "error": "NOT_LEADER_OR_FOLLOWER", "skip": 1}));
+        let topic = share_fetch_request::FetchTopic::default().with_topic_id(id);
+        let all = vec![topic.with_partitions(vec![share_fetch_request::FetchPartition::default()])];
+        for (epoch, named, fails) in [(0, all.clone(), false), (1, vec![], true), (2, vec![], false)] {
+            let request = ShareFetchRequest::default().with_share_session_epoch(epoch).with_topics(named);
+            client.request("app", 1, &request).await;
+            let received = node.received::<ShareFetchRequest>().await;
+            assert_eq!(received.topics, if fails { vec![] } else { all.clone() });
+            assert_eq!(received.forgotten_topics_data.len(), usize::from(fails));
+            node.respond::<ShareFetchRequest>(1, &ShareFetchResponse::default()).await;
+            let response = client.response::<ShareFetchRequest>(1).await;
+            let partition = response.responses.first().map(|topic| &topic.partitions[0]);
+            let codes = partition.map(|it| [it.error_code, it.acknowledge_error_code]);
+            assert_eq!((response.error_code, codes), (0, fails.then_some([NOT_LEADER; 2])));
+        }
     });
 }
 

@@ -7,7 +7,9 @@ use client::{
     admin::{GroupDescription, GroupType, MemberDescription, TransactionDescription, TransactionFilter},
 };
 use collections::SortedSet;
-use protocol::messages::{GroupId, LeaveGroupRequest, StrBytes, leave_group_request::MemberIdentity};
+use protocol::messages::{
+    GroupId, LeaveGroupRequest, ShareGroupHeartbeatRequest, StrBytes, leave_group_request::MemberIdentity,
+};
 use runtime::time;
 use std::time::Duration;
 
@@ -112,6 +114,16 @@ impl Supervisor {
         group: &GroupDescription,
         members: &[&MemberDescription],
     ) -> Result<Vec<String>, String> {
+        if group.group_type == GroupType::Share {
+            let ids: Vec<String> = members.iter().map(|member| member.member_id.to_string()).collect();
+            for id in &ids {
+                let response = self.call(group.coordinator.0, &leave_share_group(name, id)).await?;
+                if response.error_code != 0 {
+                    return Err(format!("the group {name}: {}", ErrorCode::from_wire(response.error_code)));
+                }
+            }
+            return Ok(ids);
+        }
         let identity = |member: &&MemberDescription| {
             let identity =
                 MemberIdentity::default().with_member_id(StrBytes::from_string(member.member_id.to_string()));
@@ -189,6 +201,15 @@ impl Supervisor {
         }
         Ok(())
     }
+}
+
+/// Returns the last heartbeat of a member of a share group. LeaveGroup cannot remove such a member.
+pub fn leave_share_group(group: &str, member_id: &str) -> ShareGroupHeartbeatRequest {
+    const LEAVE_EPOCH: i32 = -1;
+    ShareGroupHeartbeatRequest::default()
+        .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
+        .with_member_id(StrBytes::from_string(member_id.to_owned()))
+        .with_member_epoch(LEAVE_EPOCH)
 }
 
 /// Returns the result for one name, and `message` if it failed with the error `missing`.

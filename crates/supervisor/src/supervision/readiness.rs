@@ -247,6 +247,16 @@ async fn check_lag(
     selected: Option<SortedSet<PartitionName>>,
 ) -> Result<(), String> {
     let failed = |error: ClientError| format!("the group {name}: {error}");
+    if group.group_type == GroupType::Share {
+        let mut offsets = client.admin.list_share_group_offsets(&SortedSet::from([name.to_owned()])).await;
+        let offsets = offsets.remove(name).transpose().map_err(failed)?.unwrap_or_default();
+        let partitions = selected.unwrap_or_else(|| offsets.keys().cloned().collect());
+        return match partitions.iter().find(|tp| offsets.get(*tp).is_none_or(|offset| offset.lag != Some(0))) {
+            Some(tp) => Err(format!("the group {name} has not finished the records of {tp}")),
+            None if partitions.is_empty() => Err(format!("the group {name} has no partitions")),
+            None => Ok(()),
+        };
+    }
     let mut offsets = client.admin.list_group_offsets(&SortedSet::from([name.to_owned()])).await;
     let committed = offsets.remove(name).transpose().map_err(failed)?.unwrap_or_default();
     let assigned = group.members.iter().flat_map(|member| &member.assignment);

@@ -107,14 +107,18 @@ fn load_table(comparison: &Comparison) -> String {
                 result.ratio(baseline, RATE),
                 rounded(result.median(CPU)),
                 result.ratio(baseline, CPU),
-rounded(result.median(CPU_RATE)),
+                rounded(result.median(CPU_RATE)),
                 rounded(result.median(P50)),
                 rounded(result.median(P99)),
                 result.ratio(baseline, P99),
             ]
         }));
     }
-    table(&["Case", "Target", "Records/s", "Ratio", "CPU, µs", "Ratio", "Records/CPU s", "p50, ms", "p99, ms", "Ratio"], 2, &rows)
+    table(
+        &["Case", "Target", "Records/s", "Ratio", "CPU, µs", "Ratio", "Records/CPU s", "p50, ms", "p99, ms", "Ratio"],
+        2,
+        &rows,
+    )
 }
 
 fn sections(comparison: &Comparison, series: &[String]) -> Vec<Section> {

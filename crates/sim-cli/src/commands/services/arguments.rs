@@ -103,6 +103,9 @@ pub struct ServiceArgs {
     /// The service's groups already have offsets, at the start of the input, as after an earlier deployment
     #[arg(long, requires = "command")]
     committed_offsets: bool,
+    /// A configuration of the service's share groups, such as share.delivery.count.limit=10 (repeatable)
+    #[arg(long, value_name = "KEY=VALUE", requires = "command", value_parser = property)]
+    group_config: Vec<(String, String)>,
     /// Also abort transactions on the input, which the service must not process (default: only for exactly-once)
     #[arg(long)]
     pub aborted_input: bool,
@@ -124,6 +127,11 @@ pub struct ServiceArgs {
 fn promise(text: &str) -> Result<DeliverySemantics, String> {
     let all = [DeliverySemantics::AtLeastOnce, DeliverySemantics::AtMostOnce, DeliverySemantics::ExactlyOnce];
     all.into_iter().find(|one| one.name() == text).ok_or("write at-least-once, at-most-once or exactly-once".into())
+}
+
+fn property(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("write KEY=VALUE, such as share.delivery.count.limit=10")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn outage(text: &str) -> Result<TimeSpan, String> {
@@ -197,6 +205,7 @@ impl ServiceArgs {
             users: self.user.clone(),
             start_timeout: self.start_timeout,
             committed_offsets: self.committed_offsets,
+            group_properties: self.group_config.iter().cloned().collect(),
             setup: in_shell(&self.setup),
             effects: in_shell(&self.effects),
             check: in_shell(&self.check),
