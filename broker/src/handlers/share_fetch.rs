@@ -207,13 +207,16 @@ impl ShareFetch {
     async fn has_min_bytes(&self) -> bool {
         let mut missing = self.bytes_min.min(self.limits.bytes.bytes_max);
         // Any record that can be acquired has one byte.
+        if missing <= 1 {
+            return true;
+        }
         for (_, partition) in &self.partitions {
-            if let (Some(partition), 2..) = (partition, missing) {
+            if let (Some(partition), 1..) = (partition, missing) {
                 let available = Box::pin(partition.available_bytes(&self.exchange.key.member_id, missing)).await;
                 missing = missing.saturating_sub(available);
             }
         }
-        missing <= 1
+        missing == 0
     }
 
     /// Acquires records from each partition in turn, up to the limits. Returns whether one is worth another attempt.
