@@ -27,7 +27,8 @@ paths:
       summary: Wait until the partitions have leaders and the groups are stable
       description: |
         A leader counts once every broker that is neither down, paused nor isolated names it, and it is such a broker
-        itself. After a fault, the call therefore returns only when the failover is complete.
+        itself. After a fault, the call therefore returns only when the failover is complete. The members of a share
+        group must also have fetched their partitions, because by default it skips the records from before that.
       parameters:
         - { name: topics, in: query, schema: { type: string }, description: "Comma-separated topics, which must exist. The default is all topics." }
         - { name: groups, in: query, schema: { type: string }, description: "Comma-separated groups, which must be stable and have members." }
@@ -37,7 +38,8 @@ paths:
           schema: { type: integer, enum: [0] }
           description: |
             Waits until each group has committed every record of `topics`, or else of the partitions that it is assigned
-            or has committed. Transaction markers do not count. The group may then also be empty.
+            or has committed. Transaction markers do not count. The group may then also be empty. A share group must
+            have finished every record.
         - { name: in_sync, in: query, schema: { type: boolean }, description: Also waits until every replica is in its ISR. }
         - { name: timeout_ms, in: query, schema: { type: integer, default: 30000, maximum: 3600000 } }
       responses:

@@ -132,8 +132,12 @@ impl SharePersister {
     /// Returns the high watermark of a partition, from which the lag of a share partition is counted (KIP-1226).
     ///
     /// # Errors
-    /// Only those of every call.
+    /// `LEADER_NOT_AVAILABLE` at once for a partition without a leader, so that it does not delay the lag of the others
+    /// (`NetworkPartitionMetadataClient`).
     pub async fn end_offset(&self, tp: TopicPartition, deadline: Instant) -> Result<Offset, ErrorCode> {
+        if self.metadata.image().partition(tp).is_some_and(|state| state.leader.is_none()) {
+            return Err(ErrorCode::LeaderNotAvailable);
+        }
         Box::pin(self.retry(tp, deadline, || self.ask_leader(tp))).await
     }
 

@@ -88,9 +88,11 @@ impl PartitionLag {
     /// Returns the log end offset minus [`Self::first_unread`]. The lag is negative if the log lost records or its
     /// topic was recreated. For a share group, finished records do not count.
     pub fn lag(&self) -> Option<i64> {
+        let distance = self.log_end.zip(self.first_unread()).map(|(end, first)| end.0 - first.0);
         match &self.share {
-            Some(share) => share.lag,
-            None => Some(self.log_end?.0 - self.first_unread()?.0),
+            // A coordinator reports no negative lag.
+            Some(share) => distance.filter(|distance| *distance < 0).or(share.lag),
+            None => distance,
         }
     }
 
@@ -155,5 +157,21 @@ impl ConsumerGroupService {
         let age = |timestamp: WallMillis| Duration::from_millis(u64::try_from(now - timestamp.0).unwrap_or(0));
         unread_ages.extend(found.into_iter().map(|(partition, timestamp)| (partition, age(timestamp))));
         unread_ages
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn share_group_has_lag_of_coordinator_unless_ahead_of_log() {
+        let lag = |start: Option<i64>, lag: Option<i64>| {
+            let share = Some(SharePartitionOffset { start_offset: start.map(Offset), lag, ..Default::default() });
+            let partition = PartitionName::new("jobs", PartitionIndex(0));
+            let (log_start, log_end) = (Some(Offset(0)), Some(Offset(10)));
+            PartitionLag { partition, committed: None, share, log_start, log_end, member: None }.lag()
+        };
+        assert_eq!([lag(Some(2), Some(3)), lag(Some(14), Some(0)), lag(None, None)], [Some(3), Some(-4), None]);
     }
 }

@@ -81,8 +81,9 @@ impl ConsumerGroupService {
         let named = |kind: GroupKind| -> SortedSet<String> {
             groups.iter().filter(|group| group.1 == kind).map(|group| group.0.clone()).collect()
         };
-        let committed = Box::pin(self.admin.list_group_offsets(&named(GroupKind::Consumer))).await;
+        // This may wait for other brokers, and commits that are older than the log end offsets would show as lag.
         let started = Box::pin(self.admin.list_share_group_offsets(&named(GroupKind::Share))).await;
+        let committed = Box::pin(self.admin.list_group_offsets(&named(GroupKind::Consumer))).await;
         let committed = committed.into_iter().map(|(group, offsets)| (group, offsets.map(GroupOffsets::Committed)));
         committed.chain(started.into_iter().map(|(group, offsets)| (group, offsets.map(GroupOffsets::Share)))).collect()
     }

@@ -14,6 +14,7 @@ use crate::{
 use administration::records::RecordFilter;
 use client::{
     PartitionName,
+    admin::GroupType,
     cluster::{ConnectionPurpose, Leader},
     consumer::{
         ClassicProtocol, Consumer, ConsumerError, ConsumerOptions, ConsumerProtocol, ConsumerRecord, GroupOptions,
@@ -181,6 +182,14 @@ fn has_connection(session: &Session, tp: &PartitionName) -> bool {
     session.cluster.leader(tp).and_then(connection).is_some()
 }
 
+/// Returns whether the coordinator, which may be down, promptly describes `group` as a share group.
+async fn is_share_group(session: &Session, group: &str) -> bool {
+    let names = SortedSet::from([group.to_owned()]);
+    let described =
+        runtime::time::timeout(JOINING_CLOSE_TIMEOUT, Box::pin(session.admin.describe_groups(&names))).await;
+    described.is_ok_and(|groups| groups.values().flatten().any(|group| group.group_type == GroupType::Share))
+}
+
 /// Polls a consumer that has no reset strategy. Continues at the start of a log that no longer has the position, and
 /// says so.
 async fn poll_and_reset(consumer: &Consumer, timeout: Duration) -> Result<Vec<ConsumerRecord>, CliError> {
@@ -266,6 +275,9 @@ impl ConsumeArgs {
         };
         let cannot_join = result.is_err() && !member.is_assigned.load(Ordering::Relaxed);
         consumer.close(if cannot_join { JOINING_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT }).await;
+        if cannot_join && is_share_group(session, group).await {
+            return Err(CliError::usage(format!("{group} is a share group: write --share-group {group}")));
+        }
         result
     }
 

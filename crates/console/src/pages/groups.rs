@@ -69,7 +69,8 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
 /// Explains what it means that a group is ahead of the log.
 pub(super) fn ahead_of_log(name: &str, group: &GroupStatus) -> Markup {
     html! {
-        "The group " a href=(group_url(name)) { (name) } " has committed beyond the end of the log in "
+        "The group " a href=(group_url(name)) { (name) }
+        @if group.is_share_group() { " starts" } @else { " has committed" } " beyond the end of the log in "
         (counted(group.ahead, "partition")) ", as after a loss of records. Its members will skip records, or reset."
     }
 }

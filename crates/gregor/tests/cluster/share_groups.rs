@@ -56,6 +56,16 @@ fn commands_consume_describe_reset_and_delete_share_group() {
     assert_eq!(nodes.json("group describe workers"), json!([]));
     nodes.ok("group delete workers");
     assert_eq!(nodes.json("group list"), json!([]));
+
+    // A partition without a leader does not hide the lag of the others.
+    nodes.ok("topic create fragile -p 3 -r 1");
+    nodes.ok("group reset-offsets workers --share --topic fragile --to-earliest --execute");
+    assert!(nodes.cluster(&["stop", "3"]).status.success());
+    let names_cause = |_| {
+        let out = nodes.gregor(&["group", "describe", "workers"]).output().unwrap();
+        out.status.success() && String::from_utf8_lossy(&out.stderr).contains("is unknown: LEADER_NOT_AVAILABLE")
+    };
+    assert!((0..20).any(names_cause));
 }
 
 #[test]
