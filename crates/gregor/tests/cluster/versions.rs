@@ -5,7 +5,7 @@ use metadata::image::METADATA_VERSION_RANGE;
 use std::{fs, process::Command, time::Duration};
 
 /// The levels for which `tests/data/create` has archived a data directory.
-const ARCHIVED_LEVELS: [i16; 1] = [30];
+const ARCHIVED_LEVELS: [i16; 2] = [30, 32];
 
 fn stdout(command: &mut Command) -> String {
     let out = command.output().expect("the program runs");

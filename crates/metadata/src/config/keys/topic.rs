@@ -1,4 +1,4 @@
-//! Pure. The topic config keys of Kafka 4.1.0, and their synonyms: the broker keys that apply when a topic has no
+//! Pure. The topic config keys of Kafka 4.4.0, and their synonyms: the broker keys that apply when a topic has no
 //! override.
 //!
 //! Names, types and defaults follow Kafka's `LogConfig`. The synonyms and their order follow
