@@ -2,8 +2,9 @@
 //! Kafka's `ShareGroupDLQStateManager`).
 //!
 //! A dead letter is written at least once, with acks=all. Kafka drops it after five failed attempts; this writer retries
-//! for as long as the broker leads the source partition, and the next leader starts again. As in Kafka, it is dropped
-//! if the configuration does not allow the topic, or if the topic refuses it even without the copy of its record.
+//! for as long as the broker leads the source partition, and the next leader starts again at the group's first fetch. As
+//! in Kafka, it is dropped if the configuration does not allow the topic, or if the topic refuses it even without the
+//! copy of its record.
 //!
 //! The broker writes in its own name, and only to a topic that has the configured prefix and accepts dead letters.
 

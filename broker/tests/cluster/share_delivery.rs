@@ -2,7 +2,7 @@
 
 use crate::{
     authorization::error_codes,
-    support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, produce, run, text},
+    support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, list_offset, produce, run, text},
 };
 use client::Connection;
 use protocol::{
@@ -171,6 +171,41 @@ fn new_session_sees_a_reset_while_an_old_session_is_open() {
         initialize(&admin, id, 2, 0).await;
         assert_eq!(Member::new(&admin, "b", id).await.fetch(9).await, [(0, 5, 1)]);
         assert_eq!(old.acknowledge(3, &[Accept]).await, [ErrorCode::InvalidRecordState]);
+    });
+}
+
+#[test]
+fn dead_letters_are_split_or_lose_their_copy_when_their_topic_refuses_them() {
+    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    run(6, || async {
+        let (_cluster, admin, id) = start(0).await;
+        let configs = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", "400")];
+        create_topic(&admin, "dlq.orders", 1, 3, &configs).await;
+        let configs = [("topic.name", "dlq.orders"), ("copy.record.enable", "true")].map(|(name, value)| {
+            let name = text(&format!("errors.deadletterqueue.{name}"));
+            AlterableConfig::default().with_name(name).with_value(Some(text(value)))
+        });
+        let group = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("workers"));
+        let request =
+            IncrementalAlterConfigsRequest::default().with_resources(vec![group.with_configs(configs.into())]);
+        let mut member = Member::new(&admin, "a", id).await;
+        assert_eq!(error_codes(&member.connection.call(&request).await.unwrap()), []);
+        let large = batch(&["x".repeat(1_000).as_str()]);
+        assert_eq!(produce(&member.connection, "orders", 0, large, -1).await.error_code, 0);
+        assert_eq!(member.fetch(9).await, [(0, 6, 1)]);
+        assert_eq!(member.acknowledge(0, &[Reject; 7]).await, []);
+        let letters = connect_to_leader(&admin, "dlq.orders").await;
+        eventually("seven dead letters", async || list_offset(&letters, "dlq.orders", -1, 7).await == (0, 7)).await;
+    });
+}
+
+#[test]
+fn broker_cannot_produce_to_a_topic_that_accepts_no_dead_letters() {
+    run(7, || async {
+        let (_cluster, admin, _) = start(0).await;
+        let broker = Cluster::connect_as_broker(leader(&admin, "orders", 0).await).await;
+        let response = produce(&broker, "orders", 0, batch(&["a"]), -1).await;
+        assert_eq!(response.error_code, ErrorCode::TopicAuthorizationFailed.code());
     });
 }
 
