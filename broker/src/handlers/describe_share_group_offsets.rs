@@ -36,8 +36,8 @@ use std::sync::Arc;
 /// The first version that returns the lag.
 const LAG_SINCE: i16 = 1;
 
-/// Describes each group independently. A partition without state has the start offset -1, also if the group or the topic
-/// does not exist (`GroupCoordinatorService.describeShareGroupOffsets`).
+/// Describes each group independently. A partition without state has the start offset -1, also if the group or the
+/// topic does not exist (`GroupCoordinatorService.describeShareGroupOffsets`).
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

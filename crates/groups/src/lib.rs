@@ -1,5 +1,5 @@
-//! The group coordinator's logic: group membership, rebalancing, partition assignment and committed offsets, for classic,
-//! consumer and share groups. The crate contains only state machines, which take a request and the time, and
+//! The group coordinator's logic: group membership, rebalancing, partition assignment and committed offsets, for
+//! classic, consumer and share groups. The crate contains only state machines, which take a request and the time, and
 //! return records and responses.
 //!
 //! Nothing here blocks, reads a clock or generates random numbers. The broker's coordinator appends the records to a

@@ -373,8 +373,8 @@ impl GroupShard {
         self.groups.get(group).and_then(Group::classic).map(ClassicGroup::describe)
     }
 
-    /// Handles DeleteGroups for one group: tombstones the group and all its committed and pending offsets. A share group
-    /// remains until the share coordinators have deleted its state.
+    /// Handles DeleteGroups for one group: tombstones the group and all its committed and pending offsets. A share
+    /// group remains until the share coordinators have deleted its state.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
@@ -392,8 +392,8 @@ impl GroupShard {
         (Ok(()), effects)
     }
 
-    /// Removes the offsets and share partitions of deleted topics immediately, and returns the records. An offset without
-    /// a topic id is removed if its topic's name is in `deleted`.
+    /// Removes the offsets and share partitions of deleted topics immediately, and returns the records. An offset
+    /// without a topic id is removed if its topic's name is in `deleted`.
     pub fn remove_deleted_topics(&mut self, deleted: &SortedSet<TopicName>, topics: &dyn Topics) -> Vec<Record> {
         let mut records = self.offsets.topic_tombstones(deleted, |name| topics.topic(name).map(|topic| topic.id));
         for id in self.share_groups.keys() {

@@ -1,7 +1,7 @@
 //! Pure. A share group (KIP-932): its members, their assignments, and the partitions for which it has state.
 //!
-//! Membership follows the consumer protocol, but several members may have the same partition. So nothing is revoked, and
-//! a member reaches its target assignment with one heartbeat (`crates/groups/src/share/heartbeat.rs`). There are no
+//! Membership follows the consumer protocol, but several members may have the same partition. So nothing is revoked,
+//! and a member reaches its target assignment with one heartbeat (`crates/groups/src/share/heartbeat.rs`). There are no
 //! static members and no regular expressions. As in Kafka, a share group never expires.
 //!
 //! The group commits no offsets. Its progress is at the share coordinators, where the group coordinator creates, resets
@@ -27,7 +27,7 @@ pub const ASSIGNOR: &str = "simple";
 /// with a long id could write thousands of times its size. Kafka has no limit.
 pub(crate) const GROUP_ID_BYTES_MAX: usize = 512;
 
-/// The reason why a request to a share group is rejected, with Kafka's message. A rejected request changes no state.
+/// The reason why a request to a share group is rejected. A rejected request changes no state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ShareGroupError {
     /// The request fails validation: `INVALID_REQUEST`.

@@ -1,8 +1,8 @@
 //! Pure. The shard's handling of share groups (KIP-932).
 //!
 //! A share group has no committed offsets and never migrates, so it has only its id space in common with the other
-//! groups: until a group is deleted, even an empty one keeps its id from the other kind. The shard holds share groups in
-//! a map of their own, so a replay does not depend on the order in which compaction leaves the records of one id.
+//! groups: until a group is deleted, even an empty one keeps its id from the other kind. The shard holds share groups
+//! in a map of their own, so a replay does not depend on the order in which compaction leaves the records of one id.
 
 use super::{CoordinatorTime, DelayedResponse, GroupShard};
 use crate::{

@@ -78,8 +78,8 @@ impl ShareGroupState {
         subscribed.values().any(|topic| unassigned.get(&topic.id).is_some_and(|left| !left.is_empty()))
     }
 
-    /// Whether the assignor must run now (`canComputeNextTargetAssignment`). Unlike in Kafka, a clock that is behind the
-    /// last assignment does not postpone the next one.
+    /// Whether the assignor must run now (`canComputeNextTargetAssignment`). Unlike in Kafka, a clock that is behind
+    /// the last assignment does not postpone the next one.
     fn is_assignment_due(&self, interval: Duration, wall: WallMillis) -> bool {
         let elapsed = self.target.and_then(|(_, assigned_at)| u64::try_from(wall.0.checked_sub(assigned_at.0)?).ok());
         self.group_epoch() != self.target_epoch() && elapsed.is_none_or(|ms| Duration::from_millis(ms) >= interval)

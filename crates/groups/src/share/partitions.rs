@@ -7,9 +7,9 @@
 //!    confirm. After a failover, the next coordinator repeats the same calls.
 //! 3. The group records the confirmation. Only then is a partition assigned.
 //!
-//! A share coordinator orders the changes by their epochs, so late and repeated calls do no harm. For that, state epochs
-//! come from one counter of the shard. Kafka uses the group epoch, which does not rise between two resets, and starts
-//! again when a deleted group is recreated.
+//! A share coordinator orders the changes by their epochs, so late and repeated calls do no harm. For that, state
+//! epochs come from one counter of the shard. Kafka uses the group epoch, which does not rise between two resets, and
+//! starts again when a deleted group is recreated.
 
 use super::{ShareDraft, ShareGroupError, ShareGroupState};
 use crate::consumer::{TopicSpec, Topics};

@@ -1,7 +1,7 @@
 //! Pure. Serialization of the records of share groups.
 //!
-//! Kafka does not store the arguments of an initialization or a deletion. gregor adds them as tagged fields, which Kafka
-//! skips, so that the next coordinator repeats exactly the same call.
+//! Kafka does not store the arguments of an initialization or a deletion. gregor adds them as tagged fields, which
+//! Kafka skips, so that the next coordinator repeats exactly the same call.
 
 use super::{Decoded, key, read_target, value};
 use crate::ids::{GroupEpoch, MemberEpoch};
