@@ -29,7 +29,7 @@ const CLEAN: &str = "server.unclean.leader.election.enable=false";
 const LOSS: &[OutcomeName] = &[Lost, Torn, Offline];
 const OUTAGES: &[OutcomeName] = &[WriteOutage, ReadOutage];
 const SLOW_GROUP: &[OutcomeName] = &[Unread, Reprocessed, Rebalances, Lag, EndToEndLatency];
-const REDELIVERY: &[OutcomeName] = &[GivenUp, DeadLettered, Redelivered, Reprocessed, Unread];
+const REDELIVERY: &[OutcomeName] = &[GivenUp, DeadLettered, Redelivered, Reprocessed];
 
 /// The outcomes that a change may improve, and its settings in the form of [`ConfigChange::meeting`].
 type Candidate = (&'static [OutcomeName], &'static [&'static str]);
@@ -204,7 +204,10 @@ impl Trial {
         let is_reached = |(name, bounds): &Goal| after.get(*name).is_some_and(|value| bounds.contains(value));
         gains.retain(|OutcomeShift { outcome, .. }| {
             // How many records a fault destroys depends on chance, so fewer are no evidence of a cure.
-            let counts = |goal: &Goal| goal.0 == *outcome && (is_reached(goal) || !outcome.is_harm());
+            // No change makes a poison record processable, but it may save all others.
+            let is_only_poison =
+                matches!(outcome, GivenUp | DeadLettered) && after.get(*outcome) == Some(scenario.poison_records());
+            let counts = |goal: &Goal| goal.0 == *outcome && (is_reached(goal) || is_only_poison || !outcome.is_harm());
             goals.iter().any(counts) && !(moves_outage && OUTAGES.contains(outcome))
         });
         let is_unmeasured = |name| before.get(name).is_some() && after.get(name).is_none();

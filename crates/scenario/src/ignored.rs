@@ -136,6 +136,12 @@ pub(crate) fn never_used(owner: PropertyOwner, name: &str) -> Option<NoEffect> {
         KeyUse::Replaced => "a run has its own hosts, ids, credentials and records",
         KeyUse::NotModelled => "a run does not model it",
         KeyUse::OfOtherClient | KeyUse::NotForThisKind => "this kind of workload does not use it",
+        KeyUse::Unknown(_) if keys::find(ConfigScope::Group, name).is_some() => {
+            return Some(NoEffect::new(
+                "it is a config of a group",
+                "write it in 'group_properties', or with 'set group'",
+            ));
+        }
         KeyUse::Unknown(_) => "Kafka has no such property",
     };
     Some(NoEffect::new(reason, advice))

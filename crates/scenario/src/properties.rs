@@ -162,7 +162,10 @@ impl PropertyOwner {
         };
         match self {
             Self::Topic => in_scope(ConfigScope::Topic),
-            Self::Group => in_scope(ConfigScope::Group),
+            Self::Group => match name.strip_prefix("group.").and_then(|own| keys::find(ConfigScope::Group, own)) {
+                Some(own) => KeyUse::Unknown(Some(own.name)),
+                None => in_scope(ConfigScope::Group),
+            },
             Self::Node if name == RACK_PROPERTY => KeyUse::Used,
             _ if is_security_key(name) => KeyUse::Replaced,
             Self::Server | Self::Node if is_of_hosts => KeyUse::Replaced,

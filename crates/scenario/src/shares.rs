@@ -139,6 +139,12 @@ impl Scenario {
         }
     }
 
+    /// Returns how many records the share groups cannot process, if no producer restarts.
+    pub(crate) fn poison_records(&self) -> u64 {
+        let writers = |topic: &str| self.clients().filter(|it| it.kind.produces() && it.topic == topic).count();
+        self.share_workloads().map(|load| (load.poison.len() * writers(&load.topic)) as u64).sum()
+    }
+
     fn may_send(&self, topic: &str, number: u64) -> bool {
         let mut writers = self.workloads.iter().filter(|it| it.kind.produces() && it.topics().any(|to| to == topic));
         writers.any(|load| {
@@ -170,6 +176,8 @@ mod tests {
             ("properties.auto.offset.reset = 'earliest'", "has no effect"),
             ("group_properties.consumer.session.timeout.ms = 50000", "only a consumer group"),
             ("group_properties.errors.deadletterqueue.topic.name = 'dlq.a'", "add a [[topic]]"),
+            ("properties.share.delivery.count.limit = 3", "in 'group_properties'"),
+            ("group_properties.group.share.delivery.count.limit = 3", "did you mean 'share."),
             ("group_properties.share.delivery.count.limt = 3", "did you mean"),
         ] {
             let error = parse(keys).unwrap_err();

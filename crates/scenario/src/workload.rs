@@ -104,8 +104,8 @@ pub struct Workload {
     /// records of one poll before it polls again. The default is none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub processing_time: TimeSpan,
-    /// The records that the members of a share group cannot process, such as `[5, 20]`. Each producer counts its records
-    /// from 0.
+    /// The records that the members of a share group cannot process, such as `[5, 20]`. Each producer counts its
+    /// records from 0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub poison: Vec<u64>,
     /// What a member does with a `poison` record.

@@ -24,7 +24,7 @@ pub struct ShareGroupTrace {
     pub longest_hold: u64,
     /// When an operator first reset or deleted the group's offsets.
     pub reset_at: Option<u64>,
-    /// For each topic: the lag that its last member saw at the end, and for how long the group had then made no progress.
+    /// For each topic: the lag that its last member saw at the end, and for how long the group had been idle.
     pub endings: SortedMap<String, (Option<i64>, u64)>,
     /// Each delivery, by its count, and whether the application is done with it. Only a new entry is progress, so a
     /// record that circulates for ever is none.

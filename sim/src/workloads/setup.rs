@@ -113,7 +113,10 @@ async fn create_share_group(admin: &Admin, scenario: &Scenario, workload: &Workl
                 Some(ErrorCode::InvalidConfig | ErrorCode::InvalidRequest | ErrorCode::UnsupportedVersion),
                 error,
             )) => {
-                return Err(format!("the cluster rejects the share group {group}: {error}"));
+                return Err(format!(
+                    "the cluster rejects the share group {group}: {}",
+                    error.to_string().trim_end_matches('.')
+                ));
             }
             Err(_) => time::sleep(Duration::from_millis(200)).await,
         }

@@ -446,8 +446,9 @@ impl OutcomeMeter {
                         Some(Fate::Unread) => all.count(OutcomeName::Unread, Some(record), Some(application)),
                         _ => {}
                     }
+                    let is_processed = reads.processed.contains_key(&record.tag);
                     let waited_until = match fate {
-                        Some(Fate::Processed) => reads.processed[&record.tag],
+                        _ if is_processed => reads.processed[&record.tag],
                         Some(Fate::Skipped | Fate::Expired | Fate::Unread) => {
                             reads.passed_at(record).unwrap_or(self.last_event_at)
                         }
@@ -455,7 +456,7 @@ impl OutcomeMeter {
                     };
                     awaited.push(*record);
                     waits.extend(record.promised_at.map(|from| (from, waited_until)));
-                    if matches!(fate, Some(Fate::Processed | Fate::Unread)) {
+                    if is_processed || fate == Some(Fate::Unread) {
                         all.delays.reads.push((record.sent_at, waited_until.saturating_sub(record.sent_at)));
                     }
                 }
