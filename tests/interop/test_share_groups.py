@@ -23,6 +23,8 @@ GROUP, TOPIC, DEAD_LETTERS = "workers", "jobs", "dlq.jobs"
 PARTITIONS, DELIVERY_LIMIT = 3, 5
 #: What the workers do with a record depends on the start of its value.
 KINDS = 37 * ["good"] + ["flaky", "invalid", "poison"]
+#: The key of gregor's own record in `__consumer_offsets`, which Kafka's tools skip.
+LAST_STATE_EPOCH = (10_000).to_bytes(2).decode()
 FRANZ_GO_TESTS = [
     "TestConsumeRegexShareSkipsInternal",
     "TestShareGroup",
@@ -213,10 +215,10 @@ def test_kafka_tools_consume_and_manage_share_group(queue, require, check):
         return [row for line in output.splitlines() if (row := line.split()) and row[0] == GROUP]
 
     def stored(topic, formatter):
-        count = queue.gregor("consume", topic, "--from-beginning", "--exit", "-o", "json").count("\n")
-        options = "--topic", topic, "--from-beginning", "--max-messages", count
+        raw = list(documents(queue.gregor("consume", topic, "--from-beginning", "--exit", "-o", "json")))
+        options = "--topic", topic, "--from-beginning", "--max-messages", len(raw)
         output = queue.tool("ConsoleConsumer", *options, "--formatter", f"org.apache.kafka.tools.consumer.{formatter}")
-        assert len(records := list(documents(output))) == count
+        assert len(records := list(documents(output))) == sum(it["key"] != LAST_STATE_EPOCH for it in raw)
         return records
 
     require("java")

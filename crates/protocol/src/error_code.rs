@@ -182,7 +182,7 @@ error_codes! {
     InvalidRecordState = 121, "INVALID_RECORD_STATE", permanent, "The record state is invalid. The acknowledgement of delivery could not be completed.";
     ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND", retriable, "The share session was not found.";
     InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", retriable, "The share session epoch is invalid.";
-    FencedStateEpoch = 124, "FENCED_STATE_EPOCH", permanent, "The share coordinator rejected the request because the share-group state epoch did not match.";
+    FencedStateEpoch = 124, "FENCED_STATE_EPOCH", permanent, "The coordinator rejected the request because the state epoch did not match.";
     InvalidVoterKey = 125, "INVALID_VOTER_KEY", permanent, "The voter key doesn't match the receiving replica's key.";
     DuplicateVoter = 126, "DUPLICATE_VOTER", permanent, "The voter is already part of the set of voters.";
     VoterNotFound = 127, "VOTER_NOT_FOUND", permanent, "The voter is not part of the set of voters.";

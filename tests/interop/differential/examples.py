@@ -56,7 +56,7 @@ def first_batch_of_partition_skips_sequence_numbers(s):
     producer = s.succeed("InitProducerId", {"TransactionalId": None})
     api, body = s.produce(ProducerId=producer["ProducerId"], ProducerEpoch=0, BaseSequence=5)
     body["TopicData"][0]["PartitionData"][0]["Index"] = 1
-    s.pair.call(api, body)
+    s.succeed(api, body)
 
 
 @script

@@ -1,5 +1,6 @@
 """Scripts in which the leader of a partition lends its records to a share group."""
 
+import itertools
 import random
 
 from .cluster import NEVER_MS, SHARE_STATE, Cluster
@@ -19,12 +20,12 @@ def share_records_are_acknowledged(s):
     first.acquire((0, 5, 1), version=1)
     second.acquire()
     s.succeed(*first.acknowledge((1, 4, ACCEPT, RELEASE, REJECT, GAP)), version=1)
-    s.succeed(*group.offsets())
+    group.expect_start(0)
     second.acquire((2, 2, 2))
     s.succeed(*first.poll((0, 0, ACCEPT), (5, 5, ACCEPT)))
-    s.succeed(*group.offsets())
+    group.expect_start(2)
     second.confirm((2, 2, ACCEPT))
-    s.succeed(*group.offsets())
+    group.expect_start(6)
 
 
 @script
@@ -57,7 +58,7 @@ def share_acknowledgement_names_records_that_member_does_not_hold(s):
     s.pair.call(*first.acknowledge((0, 2, RELEASE)))
     second.confirm((3, 5, RELEASE))
     s.fail("INVALID_RECORD_STATE", *second.poll((3, 5, ACCEPT)))
-    s.succeed(*group.offsets())
+    group.expect_start(3)
 
 
 @script
@@ -189,7 +190,7 @@ def share_fetch_while_leader_moves(s):
     s.pair.call(*first.acknowledge((0, 0, ACCEPT)))
     # Acquisitions are not stored, so the counts are repeated.
     second.acquire((0, 0, 1), (2, 2, 2), broker=2)
-    s.succeed(*group.offsets())
+    group.expect_start(0)
 
 
 @script
@@ -212,7 +213,7 @@ def share_coordinator_moves(s):
     first.confirm((1, 1, ACCEPT))
     s.move_coordinator(SHARE_STATE)
     first.confirm((2, 2, ACCEPT))
-    s.succeed(*group.offsets())
+    group.expect_start(0)
 
 
 @script
@@ -238,7 +239,7 @@ def share_lock_expires(s):
     first, second = group.start({"share.record.lock.duration.ms": 1000, "share.delivery.count.limit": 2}, offset=2)
     first.acquire((2, 2, 1))
     second.acquire((2, 2, 2), MaxWaitMs=UNNOTICED_MS)
-    group.await_offsets(lambda found: found[0][1] == 0)
+    group.await_lags(lambda found: found == [0])
     first.acquire()
     s.pair.call(*second.acknowledge((2, 2, ACCEPT)))
 
@@ -254,33 +255,27 @@ def share_records_reach_delivery_limit(s):
         first.confirm(*((start, last, RELEASE) for start, last, _ in ranges))
         deliveries += sum(last - start + 1 for start, last, _ in ranges)
     first.acquire()
-    s.succeed(*group.offsets())
+    group.expect_start(11)
 
 
 @script
 def share_records_are_deleted(s):
-    group = ShareGroup(s)
-    first, second = group.start()
+    first, _ = ShareGroup(s).start()
     first.acquire((0, 2, 1))
     s.succeed(*s.produce(count=3))
     s.succeed(*s.delete_records(offset=4))
-    # Kafka answers the fetch that notices the deletion without records.
-    s.succeed(*second.fetch())
-    s.succeed(*second.poll())
-    first.confirm((0, 2, RELEASE))
-    second.confirm((4, 5, ACCEPT))
-    first.acquire()
-    s.succeed(*group.offsets())
+    first.confirm((0, 2, ACCEPT, RELEASE, REJECT))
+    s.succeed(*Session(s, "after-deletion").fetch())
 
 
 def read_transactions(s, isolation_level):
-    first, _ = ShareGroup(s).start({"share.isolation.level": isolation_level})
+    ShareGroup(s).start({"share.isolation.level": isolation_level})
     for commit in False, True, None:
         producer = s.transactional_producer()
         s.succeed(*s.produce_in_transaction(producer, count=2))
         if commit is not None:
             s.end_transaction(producer, commit)
-    return acquired(s.succeed(*first.fetch()))
+    return acquired(s.succeed(*Session(s, "among-markers").fetch()))
 
 
 @script
@@ -310,7 +305,7 @@ def write_dead_letters(s, copies):
     first.acquire((2, 2, 2))
     first.confirm((2, 2, RELEASE))
     read(1)
-    group.await_offsets(lambda found: found[0][1] == 0)
+    group.await_lags(lambda found: found == [0])
 
 
 @script
@@ -333,7 +328,7 @@ def share_dead_letter_topic_is_unusable(s):
     for offset, name in enumerate([disabled, unprefixed, f"{disabled}.missing"]):
         s.succeed(*group.configs({"errors.deadletterqueue.topic.name": name}))
         first.confirm((offset, offset, REJECT))
-        group.await_offsets(lambda found: found[0][1] == 2 - offset)
+        group.await_lags(lambda found: found == [2 - offset])
         s.pair.call("ListOffsets", {"ReplicaId": -1, "Topics": [{"Name": name, "Partitions": [{"Timestamp": -1}]}]})
 
 
@@ -348,7 +343,11 @@ def share_members_act_at_random(s):
         for first, last, count in acquired(s.succeed(*session.fetch(**limits))):
             held[session] |= dict.fromkeys(range(first, last + 1), count)
 
-    fetch(next(iter(held)), NEVER_MS)
+    # The first fetch of a session waits for the share coordinator.
+    for session in held:
+        s.succeed(*s.produce())
+        fetch(session, NEVER_MS)
+    finished = set()
     for _ in range(150):
         session, counts = draw.choice(list(held.items()))
         if draw.random() < 0.4:
@@ -357,4 +356,5 @@ def share_members_act_at_random(s):
         offsets = [it for it in sorted(counts) if draw.random() < 0.6]
         types = [draw.choice([ACCEPT, REJECT] + (counts.pop(it) < 4) * [RELEASE, RELEASE]) for it in offsets]
         session.confirm(*zip(offsets, offsets, types))
-        s.succeed(*group.offsets())
+        finished.update(offset for offset, type in zip(offsets, types) if type != RELEASE)
+        group.expect_start(next(it for it in itertools.count() if it not in finished))

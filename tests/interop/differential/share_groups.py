@@ -77,13 +77,13 @@ def share_topic_grows_and_is_deleted(s):
     epoch = group.join("m1")
     s.add_partition()
     epoch = s.succeed(*group.heartbeat("m1", epoch))["MemberEpoch"]
-    group.await_offsets(lambda found: len(found) == 2)
+    group.await_lags(lambda found: len(found) == 2)
     epoch = s.succeed(*group.heartbeat("m1", epoch))["MemberEpoch"]
-    s.succeed(*group.offsets())
+    group.expect_start(-1, 0)
     s.delete_topic()
     s.succeed(*group.heartbeat("m1", epoch))
     s.succeed(*group.describe())
-    s.succeed(*group.offsets())
+    group.expect_start()
 
 
 def start_by_config(s, strategy):
@@ -93,7 +93,7 @@ def start_by_config(s, strategy):
     s.succeed(*s.produce())
     s.succeed(*group.configs({"share.auto.offset.reset": strategy}))
     group.join("m1")
-    s.succeed(*group.offsets())
+    group.expect_start(-1)
     return Session(s, "m1")
 
 
@@ -169,10 +169,11 @@ def share_offsets_are_reset_and_deleted(s):
     s.succeed(*group.reset(1))
     for version in s.pair.versions("DescribeShareGroupOffsets"):
         s.succeed(*group.offsets(), version=version)
+    group.expect_start(1)
     second.acquire((1, 2, 1))
     second.confirm((1, 2, ACCEPT), ShareSessionEpoch=CLOSE)
     s.succeed(*group.delete_offsets(s.topic))
-    s.succeed(*group.offsets())
+    group.expect_start()
     s.pair.call(*group.delete_offsets(s.topic))
     s.succeed(*group.reset(2))
     s.succeed(*group.delete())

@@ -36,7 +36,7 @@ class ShareGroup:
     def join(self, member, partitions=1):
         """Returns the epoch of a new member, once it has its assignment."""
         epoch = self.s.succeed(*self.heartbeat(member, OPEN, [self.s.topic]))["MemberEpoch"]
-        self.await_offsets(lambda found: len(found) == partitions)
+        self.await_lags(lambda found: len(found) == partitions)
         return self.s.succeed(*self.heartbeat(member, epoch))["MemberEpoch"]
 
     def describe(self):
@@ -55,28 +55,28 @@ class ShareGroup:
     def delete(self):
         return "DeleteGroups", {"GroupsNames": [self.name]}
 
-    def await_offsets(self, condition):
-        """Waits for a condition on the start offset and the lag of the partitions that the group has initialized."""
+    def stored(self, cluster, field):
+        """Returns the `StartOffset` or the `Lag` of each partition that the group has initialized in one cluster."""
         api, body = self.offsets()
+        return [value for name, value in fields(cluster.call(1, api, 1, **body)) if name == field]
 
-        def holds(cluster):
-            [group] = cluster.call(1, api, 1, **body)["Groups"]
-            return condition([(it["StartOffset"], it["Lag"]) for topic in group["Topics"] for it in topic["Partitions"]])
-
+    def await_lags(self, condition):
+        """Waits for what the coordinators and leaders store in the background."""
         for cluster in self.s.pair.clusters:
-            await_true(f"{cluster.name} has the offsets of {self.name}", lambda: holds(cluster))
+            await_true(f"{cluster.name} has the offsets of {self.name}", lambda: condition(self.stored(cluster, "Lag")))
 
-    def expect_progress(self, start_offset, lag):
-        """Waits until the share coordinators have stored what the leaders do in the background."""
-        self.await_offsets(lambda found: found == [(start_offset, lag)])
+    def expect_start(self, *offsets):
+        """Compares the offsets, and checks gregor's start offsets, because Kafka's are one acknowledgement behind."""
         self.s.succeed(*self.offsets())
+        found = self.stored(self.s.pair.clusters[1], "StartOffset")
+        assert found == list(offsets), found
 
     def start(self, configs=None, offset=0):
         """Creates the group at an offset, and returns two sessions. A leader does not ask whether they are members'."""
         if configs:
             self.s.succeed(*self.configs(configs))
         self.s.succeed(*self.reset(offset))
-        self.await_offsets(bool)
+        self.await_lags(bool)
         return Session(self.s, "first"), Session(self.s, "second")
 
 

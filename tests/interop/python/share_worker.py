@@ -6,6 +6,7 @@ It rejects `invalid` records, always releases `poison` ones, releases `flaky` on
 
 import os
 import sys
+import time
 
 from confluent_kafka import AcknowledgeType, KafkaException, ShareConsumer
 
@@ -35,6 +36,8 @@ while True:
         if type == AcknowledgeType.ACCEPT:
             report("accepted", record)
             accepted.append(record)
+    # The work, during which the worker holds its records.
+    time.sleep(0.002 * len(accepted))
     confirmed = {tp.partition for tp, error in consumer.commit_sync().items() if error is None}
     for record in accepted:
         if record.partition() in confirmed:
