@@ -102,6 +102,10 @@ fn settings(scenario: &Scenario, topic: &TopicSpec) -> Vec<String> {
         setting("min.insync.replicas", "1"),
         setting("unclean.leader.election.enable", "false"),
     ]);
+    if let Some(group) = scenario.share_groups_by_topic().get(&topic.name) {
+        let limits = ["share.record.lock.duration.ms", "share.delivery.count.limit"];
+        settings.extend(limits.map(|name| format!("{name}={}", scenario.share_limit(group, name))));
+    }
     settings
 }
 

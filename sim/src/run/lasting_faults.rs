@@ -91,7 +91,7 @@ impl Runner {
             has_duration && it.fault.roll.is_none() && !ledger.health.has_had_quotas
         };
         let ids: Vec<u32> = active.iter().map(|it| &it.fault).filter(can_last).map(|it| it.id).collect();
-        ledger.faults_outside_core(&ids, self.scenario.has_transactions())
+        ledger.faults_outside_core(&ids, self.scenario.has_transactions() || self.scenario.has_share_groups())
     }
 
     /// Returns whether a node is down although none of these faults is on it.

@@ -179,8 +179,8 @@ impl Faulted<'_> {
     }
 
     /// Returns whether every partition has a core, and no client has to wait for a host that stays slow or out of
-    /// reach: a consumer may read from any member of an ISR, and a transaction spans the leaders.
-    fn serves_all(&self, has_transactions: bool) -> bool {
+    /// reach: a consumer may read from any member of an ISR, and a transaction or a share group spans the leaders.
+    fn serves_all(&self, spans_leaders: bool) -> bool {
         let partitions = || self.ledger.image.partitions();
         let is_client = |id: &BrokerId| id.0 >= FIRST_CLIENT;
         let leads = |id: &BrokerId| self.may_keep_session(*id) && partitions().any(|(_, it)| it.leader == Some(*id));
@@ -188,7 +188,7 @@ impl Faulted<'_> {
         let is_needed = |id: &BrokerId| is_client(id) || serves(id) || self.controller() == Some(*id);
         let delays = |it: &&Obstacle| {
             let matters = |(one, other): &(BrokerId, BrokerId)| match it.is_cut {
-                true => is_client(one) && serves(other) || has_transactions && leads(one) && leads(other),
+                true => is_client(one) && serves(other) || spans_leaders && leads(one) && leads(other),
                 false => is_needed(one) && is_needed(other),
             };
             it.links.iter().any(matters) || !FAILING.contains(&it.kind) && it.nodes.iter().any(is_needed)
@@ -240,7 +240,7 @@ impl Ledger {
     }
 
     /// Chooses a core that serves all clients, and returns as many of the `candidates` as it can that do not touch it.
-    pub fn faults_outside_core(&self, candidates: &[u32], has_transactions: bool) -> LastingFaults {
+    pub fn faults_outside_core(&self, candidates: &[u32], spans_leaders: bool) -> LastingFaults {
         let all = self.obstacles.iter().filter(|it| it.id.is_none_or(|id| candidates.contains(&id)));
         let (lost, rest): (Vec<_>, Vec<_>) = all.partition(|it| it.id.is_none());
         let mut faulted = Faulted { ledger: self, obstacles: lost };
@@ -248,7 +248,7 @@ impl Ledger {
         for step in rest.chunk_by(|one, next| (one.kind, one.began_at) == (next.kind, next.began_at)) {
             let before = faulted.obstacles.len();
             faulted.obstacles.extend(step);
-            if !faulted.serves_all(has_transactions) {
+            if !faulted.serves_all(spans_leaders) {
                 faulted.obstacles.truncate(before);
             }
         }

@@ -5,7 +5,7 @@ use crate::recording::shares::ShareGroupTrace;
 use history::outcomes::{MeasuredRecord, OutcomeName};
 use metadata::config::share::check_dead_letter_topic;
 use protocol::wording::{counted, counted_as, plural};
-use scenario::{DEAD_LETTER_TOPIC, TimeSpan};
+use scenario::{DEAD_LETTER_TOPIC, TimeSpan, Workload};
 
 const LOCK_DURATION: &str = "share.record.lock.duration.ms";
 
@@ -51,8 +51,8 @@ impl Explainer<'_> {
         let or_reset = if trace.reset_at.is_some() { ", or an operator reset the group" } else { "" };
         let all = [
             (rejected, format!("Members rejected {of_rejected}.")),
-            (exhausted, format!("{of_exhausted} reached the delivery limit of {limit}{or_reset}.")),
-            (sound, format!("{of_sound} reached the delivery limit of {limit}{or_reset}.")),
+            (exhausted, format!("{of_exhausted} reached the limit of {limit} deliveries{or_reset}.")),
+            (sound, format!("{of_sound} reached the limit of {limit} deliveries{or_reset}.")),
         ];
         let reasons = if sound > 0 { self.why_redelivered(group, trace) } else { Vec::new() };
         all.into_iter().filter(|(count, _)| *count > 0).map(|(_, sentence)| sentence).chain(reasons).collect()
@@ -90,10 +90,17 @@ impl Explainer<'_> {
     }
 
     fn why_never_delivered(&self, skipped: &Affected<'_>, trace: &ShareGroupTrace) -> String {
+        let starts_late = |load: &Workload| {
+            let reset = self.scenario.group_config(&load.group(), "share.auto.offset.reset");
+            load.churn && Some(load.group().as_str()) == skipped.group && reset != Some("earliest")
+        };
         match trace.reset_at {
             Some(at) => format!("At {} an operator reset or deleted the group's offsets.", self.time(at)),
             None if self.ledger.has_loss(skipped.tp) => {
                 "The log lost records that the group had finished, and new records took their offsets.".into()
+            }
+            None if self.scenario.share_workloads().any(starts_late) => {
+                "The group had no start offset, and share.auto.offset.reset passed the records before it joined.".into()
             }
             None if !self.ledger.is_all_durable() => "The faults may have destroyed the state of the group.".into(),
             None => "No member received them. A delivery counts towards the limit even if its response is lost.".into(),
