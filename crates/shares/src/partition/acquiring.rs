@@ -104,6 +104,7 @@ impl SharePartitionState {
     pub fn offsets_to_fetch(&self, records_max: i64) -> Option<Range<Offset>> {
         let (mut wanted, mut left, limit) = (None, records_max, self.acquisition_limit());
         for AvailableRange { offsets, .. } in self.available() {
+            sometimes!(offsets.start >= limit, "a share partition reached its limit on record locks");
             let end = offsets.end.min(limit).min(after(offsets.start, left));
             if end <= offsets.start {
                 break;
@@ -206,7 +207,6 @@ impl SharePartitionState {
                 limit.max(after(self.start_offset(), i64::from(self.config.record_locks_max) + OVERRUN_MAX))
             }
         });
-        sometimes!(offsets.start >= limit, "a share partition reached its limit on record locks");
         if offsets.start >= end.min(limit) || *isolated != piece_size.map(|_| range.delivery_count) {
             return false;
         }
