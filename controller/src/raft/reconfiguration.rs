@@ -221,7 +221,9 @@ impl Raft {
     pub async fn unregister(&self, id: BrokerId) -> ChangeResult {
         match self.members().nodes.get(&id).map(|member| member.is_voter) {
             _ if !self.leadership().current().is_leader => return Err(VoterChangeError::NotLeader),
-            _ if id == self.quorum.node_id => return Err(VoterChangeError::Active),
+            Some(true) if id == self.quorum.node_id => return Err(VoterChangeError::Active),
+            // A leader that was just removed is handing over, and its successor takes the request.
+            _ if id == self.quorum.node_id => return Err(VoterChangeError::NotLeader),
             None => return Err(VoterChangeError::NotRegistered(id)),
             Some(true) => return Err(VoterChangeError::StillVoter(id)),
             Some(false) => {}

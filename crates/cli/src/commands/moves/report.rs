@@ -150,7 +150,7 @@ fn print_spread(survey: &PlacementSurvey, drained: &SortedSet<BrokerId>) {
         println!("the other brokers can be more even: `gregor broker drain {ids} --rebalance`");
     }
     if drained.iter().any(|id| survey.is_live(*id)) {
-        println!("a running broker gets replicas of new topics: stop it, then run `gregor broker unregister {ids}`");
+        println!("a running, uncordoned broker gets new replicas: stop it, then run `gregor broker unregister {ids}`");
     } else if drained.iter().any(|id| survey.brokers.contains_key(id)) {
         println!("next: `gregor broker unregister {ids}`");
     }
