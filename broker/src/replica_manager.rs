@@ -151,6 +151,8 @@ struct ReplicaMap {
 /// The state of replica moves between log directories.
 #[derive(Default)]
 struct Moves {
+    /// The moves that are about to swap their logs, even if cancelled. Their replicas have no assigned directory.
+    swapping: SortedMap<TopicPartition, Arc<moving::MoveProgress>>,
     in_progress: SortedMap<TopicPartition, moving::ReplicaMove>,
     /// The requested log directory of each replica that does not exist here yet.
     preferred: SortedMap<TopicPartition, usize>,
@@ -302,16 +304,16 @@ impl ReplicaManager {
         if let Some(found) = unclaimed {
             found.set_config(self.replica_config(image, &found));
             self.correct_assignment(image, &found);
+        } else if (lost || self.directories.len() > 1)
+            && let Some(hosted) = self.get(tp)
+        {
+            // The report of a cancelled move may arrive late, and a failure takes all unassigned replicas offline.
+            self.correct_assignment(image, &hosted);
         }
         let (partition, creation) = {
             let mut replicas = self.replicas.lock();
             let partition = match replicas.hosted.get(&tp).cloned() {
-                Some(HostedPartition::Online(partition)) => {
-                    if lost {
-                        self.correct_assignment(image, &partition);
-                    }
-                    Some(partition)
-                }
+                Some(HostedPartition::Online(partition)) => Some(partition),
                 // The creation task applies the latest metadata when it finishes.
                 Some(HostedPartition::Creating(_)) => return,
                 None => {

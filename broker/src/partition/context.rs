@@ -102,7 +102,7 @@ pub struct QueuedIsrProposal {
 pub struct DirAssignment {
     /// The partition of the local replica.
     pub partition: TopicPartition,
-    /// The log directory that holds the replica, or `DirectoryId::LOST`.
+    /// The log directory that holds the replica, `DirectoryId::ZERO` at the end of a move, or `DirectoryId::LOST`.
     pub directory: DirectoryId,
 }
 

@@ -339,10 +339,8 @@ impl ReplicaManager {
         self.write_recovery_points(dir_index).await;
         is_clean &= !directory.has_failed() && !directory.checkpoints.lock().await.is_any_unmarked;
         is_clean &= !directory.has_stale_checkpoint.load(Ordering::Acquire);
-        let others = (0..self.directories.len()).filter(|it| *it != dir_index).flat_map(|it| self.replicas_in(it));
-        let other_logs: Vec<String> = others.map(|log| log.directory_name()).collect();
         if let Some(broker_epoch) = broker_epoch.filter(|_| is_clean)
-            && let Err(error) = directory::write_clean_shutdown(&directory.disk, broker_epoch, &other_logs).await
+            && let Err(error) = directory::write_clean_shutdown(&directory.disk, broker_epoch).await
         {
             tracing::warn!(directory = %directory.disk.root(), %error, "failed to write the clean shutdown file");
         }

@@ -34,7 +34,7 @@ use runtime::{mutated, reachable, sometimes, task};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
+use storage::directory::{MetaProperties, SubdirectoryKind};
 use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
 
 /// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
@@ -118,7 +118,7 @@ pub enum LogDirLoadError {
 struct OpenedDirectory {
     directory: LogDirectory,
     clean: bool,
-    shutdown: CleanShutdown,
+    broker_epoch: Option<BrokerEpoch>,
 }
 
 impl ReplicaManager {
@@ -157,16 +157,15 @@ impl ReplicaManager {
             jobs: JobLists::default(),
         });
         let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), SortedSet::new());
-        let mut proof = opened[0].shutdown.broker_epoch.filter(|_| offline.is_empty());
+        let mut proof = opened[0].broker_epoch.filter(|_| offline.is_empty());
         for (number, opened) in opened.iter().enumerate() {
             let loaded = load_logs(&config, &context, number, opened, &mut logs, &mut interrupted).await;
-            proof = proof.filter(|epoch| loaded.is_ok() && opened.shutdown.broker_epoch == Some(*epoch));
+            proof = proof.filter(|epoch| opened.clean && loaded.is_ok() && opened.broker_epoch == Some(*epoch));
             match loaded {
                 Ok(corrupt) => corrupt_logs.extend(corrupt),
                 Err(cause) => fail_during_load(number, opened, cause, &mut logs),
             }
         }
-        corrupt_logs.extend(missing_logs(&opened[0].shutdown, &logs));
         let unclaimed = deduplicate_logs(logs, &opened).await?;
         sometimes!(proof.is_some(), "a broker starts with proof of a clean shutdown");
         let partitions = Self {
@@ -202,14 +201,6 @@ impl ReplicaManager {
     }
 }
 
-/// Returns the logs that were in another log directory at the clean shutdown, and are gone. The controller cannot always
-/// tell: during a move, and after a cancelled one, the metadata has a directory that does not have the log.
-fn missing_logs(shutdown: &CleanShutdown, logs: &[Arc<Partition>]) -> Vec<(String, PartitionIndex)> {
-    let found: SortedSet<String> = logs.iter().map(|log| log.directory_name()).collect();
-    let missing = shutdown.other_logs.iter().filter(|it| mutated!("missing-log-is-clean", !found.contains(*it), false));
-    missing.filter_map(|name| directory::parse_name(name)).map(|(topic, index)| (topic.to_owned(), index)).collect()
-}
-
 /// Locks and opens every log directory. Returns the open directories and the disks that failed. A disk failure is
 /// tolerated as long as another directory works (KIP-112).
 async fn open_directories(
@@ -220,13 +211,16 @@ async fn open_directories(
     for disk in disks {
         let root = disk.root();
         match open_directory(config, disk.clone()).await {
-            Ok(directory) => opened.push(directory),
-            Err(DirectoryError::Log(cause)) if cause.is_disk_failure() => {
+            Ok(Ok(directory)) => opened.push(directory),
+            Ok(Err(MetaProperties { cluster_id, node_id, .. })) => {
+                return Err(LogDirLoadError::Foreign { directory: root, node_id, cluster_id });
+            }
+            Err(cause) if cause.is_disk_failure() => {
                 tracing::error!(directory = %root, error = %cause, "log directory is offline: failed to open it");
                 offline.push(disk);
                 first.get_or_insert(LogDirLoadError::Log { directory: root, cause });
             }
-            Err(cause) => return Err(cause.in_directory(root)),
+            Err(cause) => return Err(LogDirLoadError::Log { directory: root, cause }),
         }
     }
     match first {
@@ -245,36 +239,15 @@ fn fail_during_load(number: usize, opened: &OpenedDirectory, cause: LogError, fo
     found.retain(|partition| partition.directory() != number);
 }
 
-/// An error in opening a single log directory.
-enum DirectoryError {
-    Foreign(MetaProperties),
-    Log(LogError),
-}
-
-impl From<LogError> for DirectoryError {
-    fn from(error: LogError) -> Self {
-        Self::Log(error)
-    }
-}
-
-impl DirectoryError {
-    fn in_directory(self, directory: String) -> LogDirLoadError {
-        match self {
-            Self::Foreign(MetaProperties { cluster_id, node_id, .. }) => {
-                LogDirLoadError::Foreign { directory, node_id, cluster_id }
-            }
-            Self::Log(cause) => LogDirLoadError::Log { directory, cause },
-        }
-    }
-}
-
 /// Locks a directory, formats it if it is new, removes its clean shutdown file and reads its checkpoints.
-async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<OpenedDirectory, DirectoryError> {
+/// The inner error is the identity of a directory that belongs to another node or cluster.
+async fn open_directory(
+    config: &ReplicaManagerConfig,
+    disk: Disk,
+) -> Result<Result<OpenedDirectory, MetaProperties>, LogError> {
     let lock = directory::lock(&disk)?;
     let meta = match MetaProperties::read(&disk)? {
-        Some(meta) if meta.cluster_id != config.cluster_id || meta.node_id != config.node_id => {
-            return Err(DirectoryError::Foreign(meta));
-        }
+        Some(meta) if meta.cluster_id != config.cluster_id || meta.node_id != config.node_id => return Ok(Err(meta)),
         Some(meta) => meta,
         None => MetaProperties { cluster_id: config.cluster_id.clone(), node_id: config.node_id, directory_id: None },
     };
@@ -321,7 +294,8 @@ async fn open_directory(config: &ReplicaManagerConfig, disk: Disk) -> Result<Ope
         elections: Arc::new(Semaphore::new(super::DISK_CONCURRENCY)),
         _lock: lock,
     };
-    Ok(OpenedDirectory { directory, clean: shutdown.is_some(), shutdown: shutdown.unwrap_or_default() })
+    let broker_epoch = shutdown.and_then(|shutdown| shutdown.broker_epoch);
+    Ok(Ok(OpenedDirectory { directory, clean: shutdown.is_some(), broker_epoch }))
 }
 
 /// Opens every log of a directory, each in its own task so that recovery uses several processors. Returns the logs that

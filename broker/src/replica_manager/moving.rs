@@ -2,8 +2,11 @@
 //! the controller (KIP-858).
 //!
 //! ```text
-//!  copy to future log -> controller records the directory -> block appends -> copy the rest -> swap logs
+//!  copy to future log -> unassign the directory -> block appends -> copy the rest -> swap logs -> assign the directory
 //! ```
+//!
+//! Kafka assigns the target before the swap, so its controller misses the loss of the source. An unassigned replica goes
+//! offline with any directory of its broker.
 //!
 //! The log is not compacted during the copy ([`crate::partition::compaction`]). As in Kafka, a move does not end while
 //! records arrive faster than its throttle allows.
@@ -28,7 +31,7 @@ use copying::FutureLog;
 use metadata::image::Image;
 use plan::CopyPosition;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{PartitionIndex, TopicPartition};
+use protocol::ids::{DirectoryId, PartitionIndex, TopicPartition};
 use runtime::disk::DiskWork;
 use runtime::{rand, reachable, sometimes, task, time};
 use std::sync::Arc;
@@ -187,22 +190,30 @@ impl ReplicaManager {
         moving.into_iter().filter_map(describe).collect()
     }
 
-    /// Reports the log directory of a replica to the controller if the metadata has a different one.
-    pub(super) fn correct_assignment(&self, image: &Image, partition: &Partition) {
-        if self.assigned_directory(image, partition.id()) != Some(partition.directory()) {
-            self.assign(partition.id(), partition.directory());
+    /// Reports the log directory of a replica, or none during a swap, if the metadata differs. Returns whether it does.
+    pub(super) fn correct_assignment(&self, image: &Image, partition: &Partition) -> bool {
+        let (tp, local) = (partition.id(), self.context.local);
+        let Some(state) = image.partition(tp).filter(|state| state.replicas.contains(&local)) else { return false };
+        let is_swapping = self.moves.lock().swapping.contains_key(&tp) && image.is_online(state, local);
+        let directory = if is_swapping { DirectoryId::ZERO } else { self.directories[partition.directory()].id };
+        let differs = state.directory_of(local) != directory;
+        if differs {
+            reachable!("a broker reports a replica's log directory to the controller");
+            // The send fails only if the receiver has already stopped.
+            let _ = self.context.assignments.send(DirAssignment { partition: tp, directory });
         }
+        differs
     }
 
-    fn assign(&self, partition: TopicPartition, number: usize) {
-        reachable!("a broker reports a replica's log directory to the controller");
-        // The send fails only if the receiver has already stopped.
-        let _ = self.context.assignments.send(DirAssignment { partition, directory: self.directories[number].id });
-    }
-
-    fn assigned_directory(&self, image: &Image, tp: TopicPartition) -> Option<usize> {
-        let assigned_directory = image.partition(tp)?.directory_of(self.context.local);
-        self.directories.iter().position(|directory| directory.id == assigned_directory)
+    async fn await_assignment(&self, replica: &Partition, to: usize, progress: &MoveProgress) -> Result<(), MoveError> {
+        while self.correct_assignment(&self.context.image.get(), replica) {
+            time::sleep(POLL_INTERVAL).await;
+            progress.check(replica)?;
+            if self.directories[to].has_failed() {
+                return Err(MoveError::TargetFailed);
+            }
+        }
+        Ok(())
     }
 
     /// Runs a move until the future log replaces the current log, the move is cancelled, or the replica or a directory
@@ -214,15 +225,19 @@ impl ReplicaManager {
             tracing::warn!(partition = %partition.id(), "replica move aborted: the target log directory hangs");
             DirectoryAction::MoveAborted.emit(partition.id());
             partition.unfreeze();
-            self.correct_assignment(&self.context.image.get(), &partition);
         }
         let (mut moves, tp) = (self.moves.lock(), partition.id());
         if moves.in_progress.get(&tp).is_some_and(|ongoing| Arc::ptr_eq(&ongoing.progress, &progress)) {
             moves.in_progress.remove(&tp);
         }
+        if moves.swapping.get(&tp).is_some_and(|owner| Arc::ptr_eq(owner, &progress)) {
+            moves.swapping.remove(&tp);
+        }
+        drop(moves);
+        self.correct_assignment(&self.context.image.get(), &partition);
     }
 
-    async fn copy_until_done(self: &Arc<Self>, partition: &Arc<Partition>, to: usize, progress: &MoveProgress) {
+    async fn copy_until_done(self: &Arc<Self>, partition: &Arc<Partition>, to: usize, progress: &Arc<MoveProgress>) {
         loop {
             let name = directory::future_name(&partition.directory_name(), rand::uuid());
             match self.copy(partition, to, &name, progress).await {
@@ -243,7 +258,6 @@ impl ReplicaManager {
                         self.fail_directory(to);
                     }
                     self.discard(to, &name).await;
-                    self.correct_assignment(&self.context.image.get(), partition);
                     break;
                 }
             }
@@ -255,7 +269,7 @@ impl ReplicaManager {
         partition: &Arc<Partition>,
         to: usize,
         name: &str,
-        progress: &MoveProgress,
+        progress: &Arc<MoveProgress>,
     ) -> Result<(), MoveError> {
         progress.check(partition)?;
         let _pause = partition.pause_compaction();
@@ -286,14 +300,10 @@ impl ReplicaManager {
         };
         copy.converge().await?;
         if !is_in_place {
-            self.assign(tp, to);
-            while self.assigned_directory(&self.context.image.get(), tp) != Some(to) {
-                progress.check(partition)?;
-                if self.directories[to].has_failed() {
-                    return Err(MoveError::TargetFailed);
-                }
-                time::sleep(POLL_INTERVAL).await;
-            }
+            // The report of an earlier move must not arrive after this swap.
+            self.await_assignment(partition, to, progress).await?;
+            self.moves.lock().swapping.insert(tp, progress.clone());
+            self.await_assignment(partition, to, progress).await?;
             copy.converge().await?;
         }
         let held = partition.freeze(origin).ok_or(MoveError::Changed)?;

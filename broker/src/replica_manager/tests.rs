@@ -118,7 +118,7 @@ impl Fixture {
             incarnation_id: incarnation(self.starts),
             listeners: Vec::new(),
             rack: None,
-            directories: Vec::new(),
+            directories: self.partitions().online_directories(),
             fenced: false,
             controlled_shutdown: false,
             features: SortedMap::new(),
@@ -567,16 +567,6 @@ fn load_skips_offline_directory_and_reports_unclean_shutdown() {
         fixture.await_leader(3).await;
         assert_eq!(fixture.partitions().get(tp(2)).expect("the log was loaded").status().log_end_offset, Offset(1));
         assert!(fixture.partitions().get(tp(1)).is_none(), "its only log may be in the offline directory");
-    });
-}
-
-#[test]
-fn load_reports_logs_of_removed_directory_as_missing() {
-    run(|| async {
-        let mut fixture = stopped_with_two_directories().await;
-        fixture.other_disks.clear();
-        assert!(fixture.start().await.is_some(), "the remaining log is complete");
-        assert_eq!(fixture.corrupt_logs, [("topic-2".to_owned(), PartitionIndex(0))]);
     });
 }
 

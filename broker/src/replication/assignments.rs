@@ -2,8 +2,7 @@
 //! (`AssignmentsManager`, KIP-858).
 //!
 //! This module does not choose the directory. A newer assignment of a partition replaces a pending one. An assignment
-//! that the controller rejects is not retried: it never appears in the metadata, and a move that waits for it keeps
-//! waiting.
+//! that the controller rejects is not retried here.
 
 use crate::controller_link::ControllerLink;
 use crate::partition::context::DirAssignment;

@@ -282,7 +282,7 @@ pub(super) fn heartbeat(
     let current = BrokerControlState::of(broker);
     let next = next_state(draft.image(), sessions, broker_id, broker, request);
     let remaining = directories::remaining(broker, &request.offline_log_dirs);
-    if remaining.len() < broker.directories.len() && !has_fatal_dir_failure(draft.image(), broker_id, broker, request) {
+    if remaining.len() < broker.directories.len() && !remaining.is_empty() {
         handle_offline_dirs(draft, broker_id, remaining);
     }
     if let Some(reported) = &request.cordoned_log_dirs {
@@ -317,21 +317,6 @@ pub(super) fn heartbeat(
         .with_should_shut_down(next == BrokerControlState::ShutdownNow)
 }
 
-/// Returns whether log directory failures require fencing the broker: no directory is left, or one has just failed and
-/// the broker has replicas without an assigned directory.
-#[instrumentation::mutate]
-fn has_fatal_dir_failure(
-    image: &Image,
-    broker_id: BrokerId,
-    broker: &BrokerImage,
-    request: &BrokerHeartbeatRequest,
-) -> bool {
-    let failed = &request.offline_log_dirs;
-    let remaining = directories::remaining(broker, failed).len();
-    let is_new_failure = remaining < broker.directories.len();
-    !failed.is_empty() && (remaining == 0 || (is_new_failure && directories::has_unassigned_replicas(image, broker_id)))
-}
-
 /// Updates the registration to the remaining `directories`, and removes the broker's replicas in the failed ones from
 /// leadership and the ISR.
 #[instrumentation::mutate]
@@ -347,6 +332,7 @@ fn handle_offline_dirs(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, direc
         controlled_shutdown: broker.controlled_shutdown,
         features: broker.features,
     });
+    directories::mark_unassigned_offline(draft, broker_id, &broker.directories);
     remove_offline_replicas(draft, broker_id);
 }
 
@@ -359,7 +345,7 @@ fn next_state(
     broker: &BrokerImage,
     request: &BrokerHeartbeatRequest,
 ) -> BrokerControlState {
-    let fatal_failure = has_fatal_dir_failure(image, broker_id, broker, request);
+    let fatal_failure = directories::remaining(broker, &request.offline_log_dirs).is_empty();
     let leads = || has_leaderships(image, broker_id);
     match BrokerControlState::of(broker) {
         BrokerControlState::Fenced => {

@@ -3,7 +3,8 @@
 //! In Kafka a broker with several directories chooses one and reports it to the controller afterwards
 //! (AssignReplicasToDirs). Here the controller chooses the directory together with the replica assignment, so it always
 //! has a record of the replicas in a failed directory. A broker reports only replicas that are in a different
-//! directory: those that moved, and those that existed before the assignment.
+//! directory: those that moved, and those that existed before the assignment. At the end of a move it unassigns the
+//! replica, whose log may then be in either directory.
 //!
 //! A replaced disk has a new directory id, so a replica on the old disk is offline and cannot lead. Once the broker has
 //! recreated the replica in another directory, it is not in the ELR either. In Kafka it remains eligible if the broker
@@ -13,7 +14,7 @@ use super::draft::MetadataDraft;
 use super::partitions;
 use collections::SortedMap;
 use metadata::config::cordon;
-use metadata::image::{BrokerImage, Image, PartitionImage};
+use metadata::image::{BrokerImage, Image};
 use metadata::record::Record;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, PartitionIndex, TopicId, TopicPartition};
@@ -75,7 +76,8 @@ pub(super) fn set_cordoned(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, r
 pub(super) fn mark_unassigned_offline(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, before: &[DirectoryId]) {
     let image = draft.image().clone();
     let has = |directory: &DirectoryId| image.broker(broker_id).is_some_and(|now| now.directories.contains(directory));
-    let Some(missing) = before.iter().copied().find(|directory| !has(directory)) else { return };
+    let missing = before.iter().copied().find(|directory| !has(directory));
+    let Some(missing) = runtime::mutated!("missing-log-is-clean", missing, None) else { return };
     for (tp, state) in image.partitions() {
         if state.replicas.contains(&broker_id) && state.directory_of(broker_id) == DirectoryId::ZERO {
             let TopicPartition { topic_id, partition } = tp;
@@ -136,7 +138,11 @@ fn assign_one(
             _ => partitions::mark_replica_lost(draft, tp, broker_id),
         };
     }
-    if !image.broker(broker_id).is_some_and(|broker| broker.directories.contains(&directory)) {
+    let is_online = match directory {
+        DirectoryId::ZERO => image.is_online(state, broker_id),
+        _ => image.broker(broker_id).is_some_and(|broker| broker.directories.contains(&directory)),
+    };
+    if !is_online {
         return Err(ErrorCode::LogDirNotFound);
     }
     let before = state.directory_of(broker_id);
@@ -160,11 +166,4 @@ fn assign_one(
 #[instrumentation::mutate]
 pub(super) fn remaining(broker: &BrokerImage, failed: &[Uuid]) -> Vec<DirectoryId> {
     broker.directories.iter().copied().filter(|directory| !failed.contains(&directory.0)).collect()
-}
-
-/// Returns whether a broker has a replica without an assigned directory. Such a replica may be in any directory.
-#[instrumentation::mutate]
-pub(super) fn has_unassigned_replicas(image: &Image, broker_id: BrokerId) -> bool {
-    let unassigned = |state: &PartitionImage| state.directory_of(broker_id) == DirectoryId::ZERO;
-    image.partitions().any(|(_, state)| state.replicas.contains(&broker_id) && unassigned(state))
 }

@@ -114,12 +114,10 @@ pub fn lock(disk: &Disk) -> Result<DirectoryLock, LogError> {
 }
 
 /// The contents of the clean shutdown file.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanShutdown {
     /// The broker epoch at shutdown, if the file has one. It proves the clean shutdown to the controller (KIP-966).
     pub broker_epoch: Option<BrokerEpoch>,
-    /// The directory names of the logs that the broker had in its other log directories. Kafka ignores this field.
-    pub other_logs: Vec<String>,
 }
 
 /// Reads the clean shutdown file and durably deletes it, so that a later crash counts as an unclean shutdown. Call it
@@ -133,19 +131,15 @@ pub async fn take_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, L
         remove_if_present(disk, CLEAN_SHUTDOWN)?;
         disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
     }
-    Ok(bytes.as_deref().map(String::from_utf8_lossy).map(|json| {
-        let list = json.split_once("\"otherLogs\"").map_or("", |(_, list)| list);
-        let other_logs = list.split('"').skip(1).step_by(2).map(str::to_owned).collect();
-        CleanShutdown { broker_epoch: broker_epoch(&json), other_logs }
-    }))
+    Ok(bytes.map(|bytes| CleanShutdown { broker_epoch: broker_epoch(&String::from_utf8_lossy(&bytes)) }))
 }
 
 /// Writes the clean shutdown file. Call it last, after all logs are closed and all checkpoints are written.
 ///
 /// # Errors
 /// On an I/O error, in which case the next start treats the shutdown as unclean.
-pub async fn write_clean_shutdown(disk: &Disk, epoch: BrokerEpoch, other_logs: &[String]) -> Result<(), LogError> {
-    let contents = format!("{{\"version\":0,\"brokerEpoch\":{epoch},\"otherLogs\":{other_logs:?}}}");
+pub async fn write_clean_shutdown(disk: &Disk, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
+    let contents = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
     let written = disk.write_atomically(CLEAN_SHUTDOWN, contents.as_bytes()).await;
     written.map_err(|error| LogError::io("write", CLEAN_SHUTDOWN, error))
 }

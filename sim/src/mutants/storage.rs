@@ -160,7 +160,7 @@ pub const ALL: &[Mutant] = &[
     Mutant {
         name: "missing-log-is-clean",
         source: "KIP-858, KIP-966",
-        about: "a broker that returns without the source directory of a move claims that its logs are complete",
+        about: "a replica that is moving between log directories stays online when its broker loses one",
         expected: &["isr_covers_high_watermark"],
         seeds_max: 4000,
     },

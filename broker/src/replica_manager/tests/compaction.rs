@@ -210,6 +210,7 @@ fn compacted_log_with_gaps_moves_to_another_directory() {
 fn cleaner_pauses_while_log_moves_to_another_directory() {
     run(|| async {
         let (mut fixture, partition) = compacted(2).await;
+        moving::publish_assignments(&mut fixture);
         let size = partition.status().size;
         let running = partition.begin_compaction(storage::CleanerConfig::default()).unwrap();
         fixture.partitions().start_move(partition.clone(), 1);

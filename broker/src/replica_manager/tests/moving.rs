@@ -13,6 +13,7 @@ async fn two_directories() -> (Fixture, Arc<Partition>) {
     fixture.create_topic(1, 1);
     let partition = fixture.await_leader(1).await;
     assert_eq!(partition.directory(), 0);
+    publish_assignments(&mut fixture);
     (fixture, partition)
 }
 
@@ -128,6 +129,20 @@ fn cancelled_move_removes_future_log() {
             fixture.image.partition(tp(1)).expect("the partition exists").directories[0],
             fixture.partitions().directories[0].id
         );
+    });
+}
+
+#[test]
+fn replica_is_unassigned_until_its_log_has_moved() {
+    run(|| async {
+        let (mut fixture, partition) = two_directories().await;
+        fixture.partitions().start_move(partition.clone(), 1);
+        let target = fixture.partitions().directories[1].id;
+        for expected in [(0, protocol::ids::DirectoryId::ZERO), (1, target)] {
+            settle().await;
+            publish_assignments(&mut fixture);
+            assert_eq!((partition.directory(), fixture.image.partition(tp(1)).unwrap().directory_of(LOCAL)), expected);
+        }
     });
 }
 

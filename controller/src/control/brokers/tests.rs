@@ -604,11 +604,16 @@ fn unassigned_replica() -> (Fixture, [Uuid; 2]) {
 }
 
 #[test]
-fn broker_stays_fenced_when_directory_fails_while_replica_is_unassigned() {
-    let (mut fixture, directories) = unassigned_replica();
-    let request = fixture.heartbeat_request(1).with_offline_log_dirs(vec![directories[1]]);
-    assert!(fixture.send(request.clone()).is_fenced);
-    assert!(fixture.send(request).is_fenced);
+fn unassigned_replica_goes_offline_when_any_directory_fails() {
+    for failed in 0..2 {
+        let (mut fixture, directories) = two_directories();
+        let (epoch, topic) = (fixture.epoch(1), fixture.isr_proposal("a", &[1]).0.topic_id.0);
+        assert_eq!(assign(&mut fixture, epoch, Uuid::nil(), topic).1, [ErrorCode::None]);
+        let request = fixture.heartbeat_request(1).with_offline_log_dirs(vec![directories[failed]]);
+        assert!(!fixture.send(request).is_fenced);
+        assert_eq!(fixture.partition("a").leader, Some(BrokerId(2)));
+        assert_eq!(assign(&mut fixture, epoch, Uuid::nil(), topic).1, [ErrorCode::LogDirNotFound]);
+    }
 }
 
 #[test]
