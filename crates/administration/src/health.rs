@@ -89,6 +89,8 @@ pub struct ClusterHealth {
     pub quorum: QuorumState,
     /// The topics in the scope.
     pub topics: SortedMap<String, TopicDescription>,
+    /// Whether a topic of the scope is known not to exist.
+    pub is_topic_missing: bool,
     /// The nodes, if the cluster is a local one.
     pub local: Option<LocalNodes>,
     origin: AddressOrigin,
@@ -108,6 +110,7 @@ impl ClusterHealth {
             brokers: SortedMap::new(),
             quorum: QuorumState::Unknown,
             topics: SortedMap::new(),
+            is_topic_missing: false,
             local,
             origin: AddressOrigin::CommandLine,
             min_isr: SortedMap::new(),
@@ -200,8 +203,6 @@ impl ClusterHealth {
         scope: &SurveyScope,
         placement: CoordinatorPlacement,
     ) {
-        // A topic may have been deleted since it was listed, and most users may not describe the internal ones.
-        let invisible = [ErrorCode::UnknownTopicOrPartition, ErrorCode::TopicAuthorizationFailed];
         for (name, topic) in described {
             match topic {
                 Ok(mut topic) => {
@@ -209,7 +210,9 @@ impl ClusterHealth {
                     topic.partitions.retain(|partition| scope.covers(partition.partition, count, placement));
                     self.topics.insert(name, topic);
                 }
-                Err(error) if error.code().is_some_and(|code| invisible.contains(&code)) => {}
+                // A topic may have been deleted since it was listed, and most users may not describe the internal ones.
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => self.is_topic_missing = true,
+                Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
                 Err(error) => self.topics_error = Some(error),
             }
         }

@@ -68,8 +68,14 @@ impl Dependency {
     }
 
     /// Describes a stall that has no known cause, unless the command may merely be idle.
-    fn describe_stall(&self) -> Option<String> {
+    fn describe_stall(&self, is_topic_missing: bool) -> Option<String> {
+        let missing = |topic: &str, prefix: &str| {
+            format!("{topic} does not exist yet: check that there are enough brokers for {prefix}.replication.factor")
+        };
         Some(match self {
+            Self::Groups(..) if is_topic_missing => missing(OFFSETS_TOPIC, "offsets.topic"),
+            Self::Transactions(..) if is_topic_missing => missing(TRANSACTION_STATE_TOPIC, "transaction.state.log"),
+            Self::SharePartitions(_) if is_topic_missing => missing(SHARE_STATE_TOPIC, "share.coordinator.state.topic"),
             Self::Brokers => "a broker has not responded yet".to_owned(),
             Self::Controller => "the controller has not confirmed the change yet".to_owned(),
             Self::Read(topic, _) => format!("a leader of topic {topic} has not responded yet"),
@@ -208,7 +214,8 @@ impl Session {
                     continue;
                 }
                 let scope = dependency.scope();
-                let blocking = self.survey(&scope, PROBE_TIMEOUT).await.obstacles(&scope).into_iter();
+                let health = self.survey(&scope, PROBE_TIMEOUT).await;
+                let blocking = health.obstacles(&scope).into_iter();
                 let is_final = |problem: &Problem| match self.target.wait {
                     Some(wait) => since.elapsed() >= wait,
                     None => problem.is_permanent,
@@ -218,7 +225,7 @@ impl Session {
                     Some(problem) if position == Some(0) && is_final(&problem) => return problem,
                     Some(problem) => notice.show(problem.message),
                     None if since.elapsed() >= UNEXPLAINED_STALL => {
-                        if let Some(stall) = dependency.describe_stall() {
+                        if let Some(stall) = dependency.describe_stall(health.is_topic_missing) {
                             notice.show(stall);
                         }
                     }
@@ -229,5 +236,17 @@ impl Session {
                     time::now() + (since.elapsed() / 2).min(remaining.unwrap_or(Duration::MAX)).min(SURVEY_PAUSE_MAX);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn share_consumer_without_records_is_idle_unless_state_topic_is_missing() {
+        let state = Dependency::SharePartitions(Vec::new());
+        assert_eq!(state.describe_stall(false), None);
+        assert!(state.describe_stall(true).unwrap().ends_with(" share.coordinator.state.topic.replication.factor"));
     }
 }
