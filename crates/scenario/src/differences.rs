@@ -35,6 +35,9 @@ const WEAK_ACKS: &str = "acks=1";
 
 const TRANSACTIONAL: &[&str] = &["transact", "pipeline"];
 
+/// The faults that can leave a partition without a working leader for seconds.
+const OUTAGES: &[&str] = &["kill", "power-loss", "pause", "isolate", "clog"];
+
 /// Each comment names the source of Kafka's behaviour.
 const ALL: &[Difference] = &[
     // `BrokerHeartbeatManager`, `FollowerState`.
@@ -166,6 +169,27 @@ const ALL: &[Difference] = &[
         gregor: "lets the client retry",
         kafka: "responds, with old offsets if the coordinator has been replaced",
         treatment: NotModelled(&[TRANSACTIONAL, &["isolate", "heartbeat-cut"]]),
+    },
+    // `ShareGroupDLQStateManager`.
+    Difference {
+        subject: "a dead-letter topic that is unavailable",
+        gregor: "retries until the dead letter is written",
+        kafka: "drops it after five attempts",
+        treatment: NotModelled(&[&["dead_lettered"], OUTAGES]),
+    },
+    // `SharePartition.rollbackOrProcessStateUpdates`.
+    Difference {
+        subject: "an acknowledgement while the share coordinator is unavailable",
+        gregor: "retries until it is stored",
+        kafka: "can roll it back, and deliver the records again",
+        treatment: NotModelled(&[&["share"], OUTAGES]),
+    },
+    // `ShareCoordinatorShard.initializeState`, `ShareCoordinatorShard.deleteState`.
+    Difference {
+        subject: "a delayed copy of a request that initializes or deletes a share group's state",
+        gregor: "ignores it",
+        kafka: "can discard newer acknowledgements",
+        treatment: NotModelled(&[&["share"], &["late-requests", "clog"]]),
     },
     // `Sender.completeBatch`, `RecordAccumulator.splitAndReenqueue`.
     Difference {
@@ -340,6 +364,8 @@ mod tests {
         let acks =
             |acks| format!("workload = [{{ kind = 'produce', topic = 'a', properties = {{ acks = '{acks}' }} }}]");
         assert_eq!(["1", "all"].map(|value| caveats(&acks(value), "restart", 0)), [1, 0]);
+        let share = "workload = [{ kind = 'produce', topic = 'a' }, { kind = 'share', topic = 'a' }]";
+        assert_eq!(["kill", "client-kill"].map(|fault| caveats(share, fault, 0)), [1, 0]);
         assert_eq!(caveats("cluster.defaults = 'gregor'", "bit-flip", 0), 0);
     }
 }
