@@ -96,7 +96,14 @@ impl Scenario {
                 groups.for_each(|workload| workload.group_properties.set(name, value));
             }
             (role @ ("producer" | "consumer"), name) => {
-                let (produces, has_share_groups) = (role == "producer", self.has_share_groups());
+                let produces = role == "producer";
+                // A key that no workload uses is set all the same, so that validation rejects it.
+                let uses_key = |workload: &crate::Workload| match name {
+                    "renews" => workload.kind == crate::WorkloadKind::Share && workload.is_slow(),
+                    "on_poison" => !workload.poison.is_empty(),
+                    _ => true,
+                };
+                let is_used = self.workloads.iter().any(uses_key);
                 let owner = PropertyOwner::Client { produces, consumes: !produces, ignored: &[] };
                 if owner.classify(name) == KeyUse::OfOtherClient {
                     return Err(format!("'{name}' belongs to the other kind of client: change the prefix"));
@@ -106,8 +113,7 @@ impl Scenario {
                 clients.peek().ok_or_else(|| format!("the scenario has no {role}: add a [[workload]]"))?;
                 for workload in clients {
                     match (produces, name) {
-                        (false, "renews" | "on_poison")
-                            if has_share_groups && workload.kind != crate::WorkloadKind::Share => {}
+                        (false, _) if is_used && !uses_key(workload) => {}
                         (true, "record_bytes") => workload.record_bytes = Some(number(key, value)?),
                         (false, "processing_time") => workload.processing_time = TimeSpan::parse(value)?,
                         (false, "renews") => {

@@ -145,6 +145,14 @@ impl Scenario {
         self.share_workloads().map(|load| (load.poison.len() * writers(&load.topic)) as u64).sum()
     }
 
+    /// Describes a poison record that a run has not tested. `was_sent` takes a topic and the number of a record.
+    pub fn unsent_poison(&self, was_sent: impl Fn(&str, u64) -> bool) -> Option<String> {
+        self.share_workloads().filter(|_| self.generated.is_none()).find_map(|load| {
+            let number = load.poison.iter().find(|number| !was_sent(&load.topic, **number))?;
+            Some(format!("no producer got as far as poison record {number} of {}: write a lower number", load.topic))
+        })
+    }
+
     fn may_send(&self, topic: &str, number: u64) -> bool {
         let mut writers = self.workloads.iter().filter(|it| it.kind.produces() && it.topics().any(|to| to == topic));
         writers.any(|load| {
@@ -170,6 +178,7 @@ mod tests {
     fn share_workload_rejects_keys_that_would_not_take_effect() {
         for (keys, reason) in [
             ("poison = [100]", "no producer sends record 100"),
+            ("clients = 2\n[cluster.properties]\ngroup.share.max.size = 1", "too low for 2 members"),
             ("on_poison = 'reject'", "no record is poison"),
             ("renews = true", "take no time"),
             ("poison = [1]\nproperties.share.acknowledgement.mode = 'implicit'", "cannot release"),
@@ -183,6 +192,21 @@ mod tests {
             let error = parse(keys).unwrap_err();
             assert!(error.contains(reason), "{keys}: {error}");
         }
+    }
+
+    #[test]
+    fn matrix_sets_poison_handling_only_where_records_are_poison() {
+        let mut scenario = parse("poison = [1]\n[[workload]]\nkind = 'share'\ntopic = 'a'").unwrap();
+        scenario.apply("consumer.on_poison", "reject").unwrap();
+        let handlings = Vec::from_iter(scenario.share_workloads().map(|load| load.on_poison));
+        assert_eq!(handlings, [PoisonHandling::Reject, PoisonHandling::Release]);
+    }
+
+    #[test]
+    fn poison_record_that_was_never_sent_is_reported() {
+        let scenario = parse("poison = [1, 7]").unwrap();
+        assert!(scenario.unsent_poison(|_, number| number < 7).unwrap().contains("record 7"));
+        assert_eq!(scenario.unsent_poison(|_, _| true), None);
     }
 
     #[test]

@@ -553,6 +553,19 @@ impl Scenario {
                 return Err(InvalidValue::at(&["kind"], message));
             }
         }
+        let size_key = match options.group("", 0).protocol {
+            _ if workload.kind == WorkloadKind::Share => "group.share.max.size",
+            GroupProtocol::Classic(_) => "group.max.size",
+            GroupProtocol::Consumer(_) => "group.consumer.max.size",
+        };
+        let members = self.clients().filter(|it| it.kind.joins_group() && it.group() == workload.group()).count();
+        let sessions = self.clients().filter(|it| it.kind == WorkloadKind::Share).count();
+        for (key, count) in [(size_key, members), ("group.share.max.share.sessions", sessions)] {
+            if joins && count as u64 > cluster.longest(key) {
+                let message = format!("{key} is too low for {count} members: raise it, or lower 'clients'");
+                return Err(InvalidValue::at(&["kind"], message));
+            }
+        }
         let fail = |key, message: String| Err(InvalidValue::at(&["properties", key], message));
         if let (true, GroupProtocol::Classic(classic)) =
             (workload.kind.joins_consumer_group(), options.group("", 0).protocol)

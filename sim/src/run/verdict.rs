@@ -93,7 +93,12 @@ impl Runner {
             faults: ledger.faults.values().sum(),
             ..RunEvidence::default()
         };
-        let judged = RunOutcome::judged(scenario, (&shared.checker, &measured), self.began_at, &evidence);
+        let mut judged = RunOutcome::judged(scenario, (&shared.checker, &measured), self.began_at, &evidence);
+        if judged.failure.is_none()
+            && let Some(why) = scenario.unsent_poison(|topic, number| shared.meter.has_sent(topic, number))
+        {
+            judged.failure = RunEvidence { setup_error: Some(&why), ..RunEvidence::default() }.verdict(scenario);
+        }
         let explainer = Explainer { scenario, ledger, causes: &shared.causes, began_at: self.began_at };
         let mut findings = explainer.findings(&measured, self.offline.as_deref().unwrap_or_default());
         findings.sort_by_key(|finding| judged.missed.iter().all(|missed| missed.name != finding.outcome));

@@ -137,6 +137,11 @@ impl OutcomeMeter {
         self.polled
     }
 
+    /// Returns whether any producer has sent its record with this number to a topic.
+    pub fn has_sent(&self, topic: &str, number: u64) -> bool {
+        self.records.values().any(|record| record.tag.operation == number && *record.partition.topic == *topic)
+    }
+
     /// Returns the counts of the sends and the polls in one line.
     pub fn summary(&self) -> String {
         let [acknowledged, rejected, unknown] =

@@ -82,9 +82,7 @@ impl<'a> ErrorResponse<'a> {
                 self.served().is_none() && !exchange.is(&LISTINGS) && ledger.health.all_undisturbed_since() >= from
             }
             Cause::ShareStateUnavailable => exchange.is(&SHARE_STATE_APIS) && self.may_lack_share_coordinator(),
-            Cause::ShareStateReplaced => {
-                self.share_key().is_some_and(|it| ledger.shares.replaced.contains(&*it.group_id))
-            }
+            Cause::ShareStateReplaced => self.is_share_state_replaced(),
             Cause::NoSuchTopic => self.lacks_topic(),
             Cause::NewMetadata => self.has_new_metadata(),
             Cause::BrokerDisturbed => ledger.health.undisturbed_since(&[exchange.broker]) >= from,
@@ -118,6 +116,7 @@ impl<'a> ErrorResponse<'a> {
                 ledger.transactions.written_at() >= from || ledger.transactions.all().any(|(_, it)| is_in_progress(it))
             }
             Cause::ProducerLimit => self.may_exceed_producer_limit(),
+            Cause::MemberLimit(keys) => keys.iter().any(|key| ledger.server_properties.contains(*key)),
             Cause::Quota => ledger.health.has_had_quotas,
             Cause::Injected => {
                 self.entry.group.or(self.entry.transactional_id).is_some() && ledger.injected_at >= Some(from)
@@ -184,6 +183,10 @@ impl<'a> ErrorResponse<'a> {
     fn share_key(&self) -> Option<SharePartitionKey> {
         let group_id = self.entry.group.filter(|_| self.exchange.is(&LEADER_APIS))?.to_owned();
         Some(SharePartitionKey { group_id, tp: self.entry.partition_in(&self.ledger.image)? })
+    }
+
+    fn is_share_state_replaced(&self) -> bool {
+        self.share_key().is_some_and(|it| self.ledger.shares.replaced.contains(&*it.group_id))
     }
 
     fn may_lack_share_coordinator(&self) -> bool {

@@ -65,6 +65,8 @@ pub(super) enum Cause {
     OpenTransaction,
     /// The scenario limits the producer ids, and the partition has acknowledged no batch of this producer.
     ProducerLimit,
+    /// The scenario sets one of these limits, against which a member that has failed counts for a while.
+    MemberLimit(&'static [&'static str]),
     /// A quota has been set.
     Quota,
     /// `buggify!` has failed a write of a coordinator or of a transaction.
@@ -163,6 +165,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     ),
     // Groups.
     (&[E::MemberIdRequired], &[AnswerOf(&[api::JOIN_GROUP])]),
+    (&[E::GroupMaxSizeReached], &[MemberLimit(&["group.max.size", "group.consumer.max.size", "group.share.max.size"])]),
     (&[E::RebalanceInProgress], &[Rebalance]),
     (&[E::UnknownMemberId], &[MemberRemoved, LostMember]),
     (
@@ -191,6 +194,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     (&[E::UnstableOffsetCommit], &[OpenTransaction, NotCommitting, LostOutcome]),
     // Share groups. `one_holder` checks which acknowledgements a leader applies.
     (&[E::ShareSessionNotFound, E::InvalidShareSessionEpoch], &[AnswerOf(&[api::SHARE_FETCH, api::SHARE_ACKNOWLEDGE])]),
+    (&[E::ShareSessionLimitReached], &[MemberLimit(&["group.share.max.share.sessions"])]),
     (&[E::InvalidRecordState], &[AnswerOf(&[api::SHARE_ACKNOWLEDGE])]),
     // Producers and transactions.
     (&[E::OutOfOrderSequenceNumber, E::UnknownProducerId], &[SequenceGap, LostBatch, LostTransaction]),
