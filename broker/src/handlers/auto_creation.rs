@@ -176,6 +176,8 @@ fn share_state_topic(properties: &Properties) -> CreatableTopic {
             config("retention.ms", "-1".to_owned()),
             // Kafka omits this, so that a broker's `log.retention.bytes` can delete snapshots that are still needed.
             config("retention.bytes", "-1".to_owned()),
+            // Kafka omits this too. A share partition whose state is lost delivers nothing until it is reset.
+            config("unclean.leader.election.enable", "false".to_owned()),
         ])
 }
 
