@@ -25,20 +25,25 @@ use protocol::{
     compression::Compression,
     error_code::ErrorCode,
     ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition},
-    record_batch::{BatchBuilder, Record, RecordHeader, batches, records},
+    record_batch::{BatchBuilder, DecompressedBatch, RecordHeader, batches},
     share::{SharePartitionKey, StateBatch},
 };
 use runtime::{
     disk::DiskWork,
-    sync::{Lock, LockRank, Semaphore},
+    sync::Semaphore,
     task, time,
 };
-use std::sync::{Arc, Weak};
+use std::{ops::Range, sync::Arc};
 
 /// The size at which a batch of dead letters is full, in bytes: half the default `max.message.bytes`.
 const BATCH_BYTES: usize = 512 << 10;
 /// The maximum decompressed size of a batch whose records are copied, in bytes.
 const SOURCE_BYTES_MAX: usize = 128 << 20;
+/// The most batches that a broker decompresses at once for their copies.
+const DECOMPRESSIONS_MAX: usize = 2;
+
+/// The keys and values of original records.
+type Originals = SortedMap<Offset, [Option<Bytes>; 2]>;
 
 /// Why a share group gave up a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,8 +63,7 @@ pub struct DeadLetterWriter {
     creation: Arc<AutoTopicCreation>,
     topic_configs: TopicConfigCache,
     leaders: BrokerChannel<ProduceCall>,
-    /// Each share partition writes one range at a time, which bounds its memory and its retries.
-    turns: Lock<SortedMap<SharePartitionKey, Weak<Semaphore>>>,
+    decompressions: Arc<Semaphore>,
     metrics: DeadLetterMetrics,
 }
 
@@ -70,7 +74,7 @@ struct PendingLetters<'a> {
     range: StateBatch,
     cause: DeadLetterCause,
     /// The original records below `read_end`.
-    originals: SortedMap<Offset, Record>,
+    originals: Originals,
     read_end: Offset,
     /// The most letters in one batch. It is halved when the topic refuses a batch.
     count_max: i64,
@@ -78,8 +82,8 @@ struct PendingLetters<'a> {
 
 impl PendingLetters<'_> {
     /// Builds a batch of the first letters, and returns it with their number. An offset whose record is deleted has a
-    /// letter with only the headers.
-    fn batch(&self, source_topic: &str) -> (Bytes, i64) {
+    /// letter with only the headers. A compacted topic refuses a letter without a key, so there it gets a unique one.
+    fn batch(&self, source_topic: &str, is_compacted: bool) -> (Bytes, i64) {
         let message = match self.cause {
             DeadLetterCause::Rejected => "Offset rejected by client.",
             DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
@@ -96,9 +100,9 @@ impl PendingLetters<'_> {
                 ("__dlq.errors.message", message.to_owned()),
             ];
             let headers = headers.map(|(key, value)| RecordHeader { key: key.to_owned(), value: Some(value.into()) });
-            let (key, value) =
-                self.originals.get(&offset).map_or((None, None), |it| (it.key.as_deref(), it.value.as_deref()));
-            batch.push(wall_now(), key, value, &headers);
+            let [key, value] = self.originals.get(&offset).cloned().unwrap_or_default();
+            let key = key.or_else(|| is_compacted.then(|| Bytes::from(format!("{}:{offset}", self.key))));
+            batch.push(wall_now(), key.as_deref(), value.as_deref(), &headers);
             count += 1;
         }
         (batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE), count)
@@ -126,7 +130,7 @@ impl DeadLetterWriter {
             creation: creation.clone(),
             topic_configs: TopicConfigCache::new(properties.clone()),
             leaders: BrokerChannel::new(brokers, "dead-letters"),
-            turns: Lock::new(LockRank::DeadLetterTurns, SortedMap::new()),
+            decompressions: Arc::new(Semaphore::new(DECOMPRESSIONS_MAX)),
             metrics: DeadLetterMetrics::default(),
         }
     }
@@ -147,7 +151,6 @@ impl DeadLetterWriter {
         range: StateBatch,
         cause: DeadLetterCause,
     ) -> Result<(), ErrorCode> {
-        let _turn = self.turn(key).acquire_owned().await.expect("the semaphore is never closed");
         let (originals, read_end) = (SortedMap::new(), range.first_offset);
         let mut letters = PendingLetters { key, leader_epoch, range, cause, originals, read_end, count_max: i64::MAX };
         let mut backoff = BACKOFF_MIN;
@@ -168,16 +171,6 @@ impl DeadLetterWriter {
             }
         }
         Ok(())
-    }
-
-    fn turn(&self, key: &SharePartitionKey) -> Arc<Semaphore> {
-        let mut turns = self.turns.lock();
-        turns.get(key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let turn = Arc::new(Semaphore::new(1));
-            turns.retain(|_, turn| turn.strong_count() > 0);
-            turns.insert(key.clone(), Arc::downgrade(&turn));
-            turn
-        })
     }
 
     /// Tries one batch under the current configuration, and returns how many letters are now written or dropped.
@@ -201,12 +194,14 @@ impl DeadLetterWriter {
                 self.metadata.wait_until(time::now() + CREATION_BACKOFF, |image| image.topic_by_name(&name).is_some());
             return if exists.await { Ok(0) } else { Err(ErrorCode::UnknownTopicOrPartition) };
         };
+        let topic_config = self.topic_configs.get(&image, &topic.name);
         if !config.copies_dead_letters {
             (letters.originals, letters.read_end) = (SortedMap::new(), letters.range.last_offset.plus(1));
         } else if letters.read_end <= first {
-            self.read_originals(letters).await?;
+            self.read_originals(letters, topic_config.max_message_bytes as usize).await?;
         }
-        let (batch, count) = letters.batch(&image.topic(key.tp.topic_id).ok_or(ErrorCode::UnknownTopicId)?.name);
+        let source = image.topic(key.tp.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let (batch, count) = letters.batch(&source.name, topic_config.cleanup_policy.compact);
         let partition = PartitionIndex(key.tp.partition.0 % (topic.partition_count() as i32).max(1));
         match self.produce(TopicPartition { topic_id: topic.id, partition }, batch).await {
             Ok(()) => {
@@ -221,7 +216,7 @@ impl DeadLetterWriter {
                 } else {
                     return dropped(
                         1,
-                        &format!("topic {name} returns {error}: check its max.message.bytes and cleanup.policy"),
+                        &format!("topic {name} returns {error}: check its max.message.bytes"),
                     );
                 }
                 Ok(0)
@@ -231,7 +226,7 @@ impl DeadLetterWriter {
     }
 
     /// Reads the source batch with the first pending offset.
-    async fn read_originals(&self, letters: &mut PendingLetters<'_>) -> Result<(), ErrorCode> {
+    async fn read_originals(&self, letters: &mut PendingLetters<'_>, record_bytes_max: usize) -> Result<(), ErrorCode> {
         let wanted = letters.range.first_offset..letters.range.last_offset.plus(1);
         let replica = self.partitions.get(letters.key.tp).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let read = replica.unless_stalled(|| replica.read_in_epoch(letters.leader_epoch, wanted.start, 1));
@@ -247,14 +242,13 @@ impl DeadLetterWriter {
             replica.on_read_error(error, generation);
         }
         let Ok((Ok(()), Ok(bytes))) = read else { return Err(ErrorCode::KafkaStorageError) };
-        let decoded = task::blocking(move || {
-            // A batch that is intact and cannot be decoded may be the very reason for the dead letter.
-            let data = batches(&bytes).map_while(Result::ok).filter(|(header, _)| !header.is_control());
-            let all = data.flat_map(|(_, batch)| records(batch, SOURCE_BYTES_MAX).unwrap_or_default());
-            all.filter(|record| wanted.contains(&record.offset)).map(|record| (record.offset, record)).collect()
+        let permit = self.decompressions.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let key = letters.key.clone();
+        let copied = task::blocking(move || {
+            let _permit = permit;
+            copy_originals(&key, &bytes, wanted.start..read_end, record_bytes_max)
         });
-        letters.originals = decoded.await.map_err(|_| ErrorCode::UnknownServerError)?;
-        letters.read_end = read_end;
+        (letters.originals, letters.read_end) = copied.await.map_err(|_| ErrorCode::UnknownServerError)?;
         Ok(())
     }
 
@@ -273,5 +267,49 @@ impl DeadLetterWriter {
         let appended = replica.append_when_ready(|| replica.append_as_leader(&mut batch, &[header], Acks::All)).await;
         let Some(commit) = appended.map_err(|error| error.error_code())?.delayed else { return Ok(()) };
         commit.wait_until(time::now() + PRODUCE_TIMEOUT).await.map_err(|error| error.error_code())
+    }
+}
+
+/// Copies the first `wanted` records, enough for one batch of letters, and returns them with the offset of the rest. No
+/// more than that stays in memory while the dead-letter topic is unavailable.
+fn copy_originals(key: &SharePartitionKey, bytes: &[u8], wanted: Range<Offset>, record_bytes_max: usize) -> (Originals, Offset) {
+    let (mut originals, mut copied_bytes) = (Originals::new(), 0);
+    for (header, batch) in batches(bytes).map_while(Result::ok).filter(|(header, _)| !header.is_control()) {
+        // A batch that is intact and cannot be decoded may be the very reason for the dead letter.
+        let Ok(batch) = DecompressedBatch::decompress(batch, SOURCE_BYTES_MAX) else { continue };
+        let records = batch.records().map_while(Result::ok);
+        let records = records.map(|it| (header.base_offset.plus(i64::from(it.offset_delta)), [it.key, it.value]));
+        for (offset, parts) in records.filter(|(offset, _)| wanted.contains(offset)) {
+            if copied_bytes >= BATCH_BYTES {
+                return (originals, offset);
+            }
+            let size: usize = parts.iter().flatten().map(|part| part.len()).sum();
+            if size > record_bytes_max {
+                tracing::warn!(share_partition = %key, %offset, size, "dead letter omits its record");
+            } else {
+                copied_bytes += size;
+                originals.insert(offset, parts.map(|part| part.map(Bytes::copy_from_slice)));
+            }
+        }
+    }
+    (originals, wanted.end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::ids::{TopicId, WallMillis};
+
+    #[test]
+    fn copies_fill_one_batch_and_omit_oversized_records() {
+        let mut batch = BatchBuilder::new(Compression::None);
+        for size in [1, 1, BATCH_BYTES + 1, BATCH_BYTES, 1] {
+            batch.push(WallMillis(0), None, Some(vec![0; size].as_slice()), &[]);
+        }
+        let batch = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
+        let tp = TopicPartition { topic_id: TopicId::ZERO, partition: PartitionIndex(0) };
+        let key = SharePartitionKey { group_id: "workers".into(), tp };
+        let (originals, end) = copy_originals(&key, &batch, Offset(1)..Offset(5), BATCH_BYTES);
+        assert_eq!((originals.keys().map(|offset| offset.0).collect::<Vec<_>>(), end), (vec![1, 3], Offset(4)));
     }
 }

@@ -14,7 +14,6 @@ use crate::{
         persister::{SharePersister, ShareState},
     },
 };
-use futures_util::future::join_all;
 use metadata::config::share::ShareOffsetReset;
 use protocol::{
     error_code::ErrorCode,
@@ -24,7 +23,7 @@ use protocol::{
 use runtime::{
     reachable, sometimes,
     sync::{OwnedSemaphorePermit, oneshot},
-    time,
+    task, time,
 };
 use shares::partition::{DeadLetters, SharePartitionState, StateWrite};
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -35,8 +34,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const BACKOFF: Duration = Duration::from_millis(50);
 /// The interval at which an unused share partition is dropped, and a used one compared with the stored state.
 const REVIEW_INTERVAL_MS: u64 = 10_000;
-/// The most ranges of one share partition that are written to the dead-letter topic at once.
-const DEAD_LETTER_WRITES_MAX: usize = 16;
 
 /// What the share coordinator has, unless the group was reset or deleted.
 struct StoredPosition {
@@ -207,13 +204,13 @@ impl SharePartition {
     /// Writes the records that are stored as `Archiving` to the dead-letter topic, at least once (KIP-1191).
     async fn write_dead_letters(&self, writer: &DeadLetterWriter) -> Result<Infallible, ErrorCode> {
         loop {
-            let due: Vec<_> =
-                self.lock().state.iter().flat_map(|state| state.dead_letters()).take(DEAD_LETTER_WRITES_MAX).collect();
-            if due.is_empty() {
-                self.dead_letters_due.notified().await;
+            let due = self.lock().state.as_ref().and_then(|state| state.dead_letters().next());
+            match due {
+                Some(letters) => self.archive(writer, letters).await?,
+                None => self.dead_letters_due.notified().await,
             }
-            for written in join_all(due.into_iter().map(|letters| self.archive(writer, letters))).await {
-                written?;
+            if task::is_time_slice_expired() {
+                task::yield_now().await;
             }
         }
     }

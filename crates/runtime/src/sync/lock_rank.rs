@@ -107,8 +107,6 @@ lock_order! {
     Connection,
     /// The broker's fetch session cache.
     FetchSessions,
-    /// The share partitions that are writing dead letters.
-    DeadLetterTurns,
     /// The destinations of a channel to other brokers.
     BrokerChannel;
 
