@@ -28,11 +28,7 @@ use protocol::{
     record_batch::{BatchBuilder, DecompressedBatch, RecordHeader, batches},
     share::{SharePartitionKey, StateBatch},
 };
-use runtime::{
-    disk::DiskWork,
-    sync::Semaphore,
-    task, time,
-};
+use runtime::{disk::DiskWork, sync::Semaphore, task, time};
 use std::{ops::Range, sync::Arc};
 
 /// The size at which a batch of dead letters is full, in bytes: half the default `max.message.bytes`.
@@ -214,10 +210,7 @@ impl DeadLetterWriter {
                 } else if letters.originals.remove(&first).is_some() {
                     tracing::warn!(share_partition = %key, offset = %first, %error, "dead letter omits its record");
                 } else {
-                    return dropped(
-                        1,
-                        &format!("topic {name} returns {error}: check its max.message.bytes"),
-                    );
+                    return dropped(1, &format!("topic {name} returns {error}: check its max.message.bytes"));
                 }
                 Ok(0)
             }
@@ -272,7 +265,12 @@ impl DeadLetterWriter {
 
 /// Copies the first `wanted` records, enough for one batch of letters, and returns them with the offset of the rest. No
 /// more than that stays in memory while the dead-letter topic is unavailable.
-fn copy_originals(key: &SharePartitionKey, bytes: &[u8], wanted: Range<Offset>, record_bytes_max: usize) -> (Originals, Offset) {
+fn copy_originals(
+    key: &SharePartitionKey,
+    bytes: &[u8],
+    wanted: Range<Offset>,
+    record_bytes_max: usize,
+) -> (Originals, Offset) {
     let (mut originals, mut copied_bytes) = (Originals::new(), 0);
     for (header, batch) in batches(bytes).map_while(Result::ok).filter(|(header, _)| !header.is_control()) {
         // A batch that is intact and cannot be decoded may be the very reason for the dead letter.

@@ -87,6 +87,10 @@ impl SharePersister {
         leader_epoch: LeaderEpoch,
         deadline: Instant,
     ) -> Result<ShareState, ErrorCode> {
+        // No group has this id. Another broker would return no result for it, and the load would never end.
+        if key.group_id.is_empty() {
+            return Err(ErrorCode::InvalidRequest);
+        }
         let state = self.execute(key, StateOperation::Read(leader_epoch), deadline).await?;
         Ok(ShareState { leader_epoch, ..state })
     }

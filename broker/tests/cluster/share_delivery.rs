@@ -179,7 +179,11 @@ fn dead_letters_are_split_or_lose_their_copy_when_their_topic_refuses_them() {
     use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     run(6, || async {
         let (_cluster, admin, id) = start(0).await;
-        let configs = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", "400")];
+        let configs = [
+            ("errors.deadletterqueue.group.enable", "true"),
+            ("max.message.bytes", "400"),
+            ("cleanup.policy", "compact"),
+        ];
         create_topic(&admin, "dlq.orders", 1, 3, &configs).await;
         let configs = [("topic.name", "dlq.orders"), ("copy.record.enable", "true")].map(|(name, value)| {
             let name = text(&format!("errors.deadletterqueue.{name}"));
@@ -219,5 +223,34 @@ fn follower_names_the_leader() {
         assert_eq!(error_codes(&response), [ErrorCode::NotLeaderOrFollower]);
         assert_eq!(response.responses[0].partitions[0].current_leader.leader_id, leader);
         assert_eq!(response.node_endpoints[0].node_id.0, leader);
+    });
+}
+
+#[test]
+fn waiting_fetch_of_a_closed_connection_uses_up_no_delivery() {
+    run(8, || async {
+        let (_cluster, admin, id) = start(6).await;
+        let mut gone = Member::new(&admin, "a", id).await;
+        assert!(time::timeout(Duration::from_secs(1), gone.fetch(9)).await.is_err());
+        drop(gone);
+        time::sleep(Duration::from_millis(500)).await;
+        append(&admin).await;
+        assert_eq!(Member::new(&admin, "b", id).await.fetch(9).await, [(6, 11, 1)]);
+    });
+}
+
+#[test]
+fn load_of_the_empty_group_id_ends_on_every_broker() {
+    run(9, || async {
+        let (_cluster, admin, _) = start(0).await;
+        let id = create_topic(&admin, "spread", 3, 3, &[]).await;
+        time::sleep(Duration::from_secs(1)).await;
+        for index in 0..3 {
+            let mut request = share_fetch_request("a", id).with_group_id(Some(GroupId(text(""))));
+            request.topics[0].partitions[0].partition_index = index;
+            let connection = Cluster::connect(leader(&admin, "spread", index).await).await;
+            let response = connection.call_at(2, &request).await.unwrap();
+            assert_eq!(error_codes(&response), [ErrorCode::UnknownTopicOrPartition]);
+        }
     });
 }

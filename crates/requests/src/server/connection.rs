@@ -293,6 +293,11 @@ impl ServerConnection {
         let (has_pending, wanted_bytes) = (!self.responses.is_empty(), self.wanted_bytes());
         let is_in_large_request =
             self.received.len() > SMALL_BYTES || (wanted_bytes.is_some() && !self.received.is_empty());
+        // A waiting ShareFetch must notice that its client has gone, or it uses up a delivery of the next records.
+        let watches_peer = has_pending
+            && unmet.is_none()
+            && self.received.is_empty()
+            && self.info.share_connection_id.load(Ordering::Relaxed) != 0;
         let Self { responses, reader, received, share, timer, running, shared, .. } = self;
         let running = async {
             let Some(running) = running else { return std::future::pending().await };
@@ -311,7 +316,7 @@ impl ServerConnection {
             // First, because a peer can keep the other branches ready for ever.
             () = stopped => Err(shared.stop_reason()),
             () = poll_fn(|context| responses.poll(context)), if has_pending => Ok(Wakeup::Response),
-            read = reading, if is_open => Ok(read?),
+            read = reading, if is_open || watches_peer => Ok(read?),
             outcome = running => outcome.map(Wakeup::Outcome),
             () = timer => Ok(Wakeup::Alarm),
         }
