@@ -15,7 +15,7 @@ await_reassignment() {
 
 reassignment_tools() {
   reassign=("$tool" reassign.ReassignPartitionsCommand --bootstrap-server "$boot")
-  local configs=("$tool" kafka.admin.ConfigCommand --bootstrap-server "$boot" --describe)
+  local configs=("$tool" ConfigCommand --bootstrap-server "$boot" --describe)
   echo '{"topics":[{"topic":"tools"}],"version":1}' >"$work/topics.json"
   expect "kafka-reassign-partitions --generate" "Proposed partition reassignment" \
     "${reassign[@]}" --topics-to-move-json-file "$work/topics.json" --broker-list 1,2,3 --generate

@@ -57,7 +57,7 @@ has_serial() { s_client "$1" 2>/dev/null | openssl x509 -noout -serial | grep -x
 # reload_checks DIR ADMIN
 reload_checks() {
   local dir=$1 load key=listener.name.sasl_ssl.ssl.keystore.location
-  local alter=(secure_tool "$dir" admin kafka.admin.ConfigCommand --entity-type brokers --entity-name 1 --alter)
+  local alter=(secure_tool "$dir" admin ConfigCommand --entity-type brokers --entity-name 1 --alter)
   client_properties "$dir" admin plain.PlainLoginModule PLAIN
   "$security" load "$credentials" "$dir/logins" "$2" "$dir/stop" >"$dir/load" 2>&1 &
   load=$!

@@ -49,7 +49,7 @@ output_lacks() {
 }
 
 user_tools() {
-  local configs=(secure_tool "$1" admin kafka.admin.ConfigCommand)
+  local configs=(secure_tool "$1" admin ConfigCommand)
   local scram='SCRAM-SHA-256=[iterations=8192,password=bob-secret],SCRAM-SHA-512=[password=bob-secret]'
   expect "kafka-configs adds SCRAM credentials" "Completed updating config for user bob" \
     "${configs[@]}" --entity-type users --entity-name bob --alter --add-config "$scram"
@@ -90,7 +90,7 @@ acl_tools() {
     "${acls[@]}" --list --topic orders --resource-pattern-type match
   output_lacks "the removed ACLs are not listed" 'PREFIXED|WRITE'
   expect "kafka-configs deletes a SCRAM credential" "Completed updating config for user bob" secure_tool "$1" admin \
-    kafka.admin.ConfigCommand --entity-type users --entity-name bob --alter --delete-config SCRAM-SHA-512
+    ConfigCommand --entity-type users --entity-name bob --alter --delete-config SCRAM-SHA-512
   expect_failure "the deleted credential is rejected" SaslAuthenticationException produce_as_bob "$1" orders
 }
 
@@ -106,7 +106,7 @@ is_throttled() {
 }
 
 quota_tools() {
-  local configs=(secure_tool "$1" admin kafka.admin.ConfigCommand)
+  local configs=(secure_tool "$1" admin ConfigCommand)
   expect "kafka-configs sets a quota for a user" "Completed updating config for user alice" \
     "${configs[@]}" --entity-type users --entity-name alice --alter --add-config producer_byte_rate=100000
   expect "kafka-configs sets a quota for a client id" "Completed updating config for client slow" \

@@ -194,7 +194,7 @@ def test_kafkas_tools_work_with_bootstrap_controller(nodes, require):
     lines = [line.split() for line in run(TOOL, "FeatureCommand", *via, "describe").splitlines()]
     levels = {words[1]: words[7] for words in lines}
     assert (levels["kraft.version"], levels["group.version"], levels["transaction.version"]) == ("1", "1", "0")
-    configs = [TOOL, "kafka.admin.ConfigCommand", *via, "--entity-type", "brokers", "--entity-default"]
+    configs = [TOOL, "ConfigCommand", *via, "--entity-type", "brokers", "--entity-default"]
     run(*configs, "--alter", "--add-config", "log.retention.ms=123456")
     assert "log.retention.ms=123456" in run(*configs, "--describe")
 

@@ -34,7 +34,7 @@ topic_tools() {
 }
 
 config_tools() {
-  local configs=("$tool" kafka.admin.ConfigCommand --bootstrap-server "$boot")
+  local configs=("$tool" ConfigCommand --bootstrap-server "$boot")
   local topic_entity=(--entity-type topics --entity-name tools)
   local broker_entity=(--entity-type brokers --entity-name 1)
   local default_entity=(--entity-type brokers --entity-default)

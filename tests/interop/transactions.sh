@@ -129,7 +129,7 @@ producers() { "${transactions[@]}" describe-producers --topic "$1" --partition 0
 
 # verify_partitions true | false: sets transaction.partition.verification.enable for all brokers.
 verify_partitions() {
-  "$tool" kafka.admin.ConfigCommand --bootstrap-server "$boot" --entity-type brokers --entity-default --alter \
+  "$tool" ConfigCommand --bootstrap-server "$boot" --entity-type brokers --entity-default --alter \
     --add-config "transaction.partition.verification.enable=$1"
 }
 
