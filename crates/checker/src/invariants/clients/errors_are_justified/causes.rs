@@ -104,7 +104,9 @@ impl<'a> ErrorResponse<'a> {
             Cause::OlderProducerEpoch => self.is_fenced(),
             Cause::TransactionEnded => self.entry.transactional_id.is_some_and(|id| {
                 let written = ledger.transactions.last_written(id);
+                // The record that began it may come from a deposed coordinator, and be lost.
                 written.is_none_or(|(at, state)| at >= from || state != Some(TransactionState::Ongoing))
+                    || ledger.transactions.get(id).is_none_or(|stored| stored.state != TransactionState::Ongoing)
             }),
             Cause::TransactionChanging => self.entry.transactional_id.is_some_and(|id| {
                 let written = ledger.transactions.last_written(id);

@@ -95,7 +95,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     // Partitions and their leaders.
     (&[E::NotLeaderOrFollower], &[NotLeading, Injected, ShareStateReplaced, RestoredMetadata, LostShareState]),
     (&[E::FencedLeaderEpoch, E::UnknownLeaderEpoch], &[OtherLeaderEpoch, NotLeading, RestoredMetadata]),
-    (&[E::LeaderNotAvailable], &[NoLeader, NotLeading, RestoredMetadata]),
+    (&[E::LeaderNotAvailable], &[NoLeader, NotLeading, ShareStateUnavailable, RestoredMetadata]),
     (&[E::ReplicaNotAvailable, E::ListenerNotFound], &[NoLeader, NotLeading, AnswerOf(&[api::ALTER_REPLICA_LOG_DIRS])]),
     (&[E::OffsetNotAvailable], &[NotLeading, NotCommitting]),
     (
