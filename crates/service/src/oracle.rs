@@ -191,6 +191,7 @@ impl Comparison {
             comparison.find_diverted(&service.dead_letter, expected);
         } else {
             comparison.find_unprocessed_tail(journal);
+            comparison.find_exhausted(&service.dead_letter, journal);
         }
         comparison.find_given_up(&service.dead_letter, journal);
         let repeated = comparison.discount_redelivery(journal);
@@ -278,6 +279,18 @@ impl Comparison {
         let Some(topic) = self.counts.keys().next().filter(|_| journal.has_committed()) else { return };
         let mismatch = |id: &String| Mismatch { id: id.clone(), topic: topic.clone(), expected: 1, actual: 0 };
         self.unprocessed = self.doubtful_inputs(journal).into_iter().map(mismatch).collect();
+    }
+
+    /// Keeps an input that reached the delivery limit from passing as filtered. A filter tries to accept or reject it.
+    fn find_exhausted(&mut self, dead_letter: &[String], journal: &Journal) {
+        let Some(topic) = self.counts.keys().find(|topic| !dead_letter.contains(topic)) else { return };
+        for id in journal.given_up().keys() {
+            let is_handled = self.counts.values().any(|counts| counts.contains_key(id))
+                || journal.exchanges().any(|(_, exchange)| exchange.parts.iter().any(|part| part.finishes(id)));
+            if !is_handled {
+                self.lost.push(Mismatch { id: id.clone(), topic: topic.clone(), expected: 1, actual: 0 });
+            }
+        }
     }
 
     /// Lowers the count of a redelivered input to the highest of those that were delivered once, so that a run without

@@ -286,5 +286,10 @@ fn input_of_share_group_has_the_fate_of_its_stored_acknowledgement_once_it_is_pa
         [Fate::Processed; 3].into_iter().chain([fate]).for_each(|fate| expected.add(Some(fate)));
         assert_eq!(comparison.fates(&journal, &observation), expected, "{kind:?}, {error:?}");
         assert_eq!(comparison.breach(&scenario, &journal), is_lost.then_some(Breach::Lost), "{kind:?}, {error:?}");
+
+        // The run without faults takes the others for filtered.
+        scenario.service_mut().unwrap().expected = None;
+        let breach = Comparison::new(&scenario, &journal, &observation).breach(&scenario, &journal);
+        assert_eq!(breach, (kind == Release).then_some(Breach::Lost), "{kind:?}, {error:?}");
     }
 }
