@@ -23,7 +23,7 @@ def is_stored(record):
     except KafkaException:
         return False
     producer.flush()
-    return errors == [None]
+    return errors[0] is None
 
 
 def process(record):
