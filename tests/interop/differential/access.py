@@ -57,7 +57,7 @@ class Access:
     def alter_quotas(self):
         g = self.g
         user = {"EntityType": "user", "EntityName": self.user}
-        client = {"EntityType": g.usually("client-id", "ip", "user", "other"), "EntityName": g.pick("app", None)}
+        client = {"EntityType": g.usually("client-id", "ip", "", "other"), "EntityName": g.pick("app", None)}
         keys = ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"]
 
         operations = [{"Key": key, "Value": g.pick(1000.0, 50.0), "Remove": g.chance(0.2)} for key in g.some(keys, 2)]

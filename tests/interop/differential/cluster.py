@@ -285,7 +285,7 @@ class Cluster:
         def offsets(broker):
             wanted = {"Topic": topic, "Partitions": [{"Partition": index, "FetchOffset": end}]}
             [fetched] = self.call(broker, "Fetch", 11, Topics=[wanted])["Responses"][0]["Partitions"]
-            return fetched["HighWatermark"], fetched["LastStableOffset"], fetched["LogStartOffset"]
+            return fetched["HighWatermark"], fetched["LogStartOffset"]
 
         await_true(f"{self.name} has committed {topic}-{index} up to {end}", lambda: offsets(leader)[0] == end)
         for broker in partition["ReplicaNodes"] if on_followers else []:

@@ -5,6 +5,7 @@ import itertools
 from .cluster import NEVER_MS, Cluster
 from .codec import NO_UUID
 from .groups import CLASSIC, Member
+from .normalization import UNKNOWN_TOPIC_ID
 from .script import script
 
 
@@ -120,6 +121,13 @@ def follower_lacks_offset(s):
 
 
 @script
+def fetch_session_gains_unknown_topic(s):
+    session = s.succeed(*s.fetch(MaxWaitMs=0, SessionEpoch=0))["SessionId"]
+    topics = [{"TopicId": UNKNOWN_TOPIC_ID, "Partitions": [{}]}]
+    s.fail("UNKNOWN_TOPIC_ID", *s.fetch(MaxWaitMs=0, SessionId=session, SessionEpoch=1, Topics=topics))
+
+
+@script
 def fetch_limit_cuts_batch(s):
     s.add_partition()
     s.succeed(*s.produce(count=50))
@@ -204,6 +212,13 @@ def names_are_repeated(s):
     s.pair.call("ConsumerGroupDescribe", {"GroupIds": 2 * [s.group]})
     s.pair.call("OffsetFetch", {"Groups": 2 * [{"GroupId": s.group, "Topics": None}]})
     s.pair.call("AlterClientQuotas", {"Entries": 2 * [entry]})
+
+
+@script
+def quota_entity_repeats_type(s):
+    entity = [{"EntityType": "user", "EntityName": name} for name in (s.group, None)]
+    entry = {"Entity": entity, "Ops": [{"Key": "request_percentage", "Value": 9}]}
+    s.succeed("AlterClientQuotas", {"Entries": [entry], "ValidateOnly": True})
 
 
 @script
