@@ -44,7 +44,10 @@ class Queue:
         for topic in TOPIC, DEAD_LETTERS:
             cluster.create_topic(topic, PARTITIONS)
         self.gregor("config", "set", "--topic", DEAD_LETTERS, "errors.deadletterqueue.group.enable=true")
-        dead_letters = f"errors.deadletterqueue.topic.name={DEAD_LETTERS}", "errors.deadletterqueue.copy.record.enable=true"
+        dead_letters = (
+            f"errors.deadletterqueue.topic.name={DEAD_LETTERS}",
+            "errors.deadletterqueue.copy.record.enable=true",
+        )
         self.gregor("config", "set", "--group", GROUP, "share.auto.offset.reset=earliest", *dead_letters)
 
     def gregor(self, *arguments):

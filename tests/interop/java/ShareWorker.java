@@ -43,7 +43,8 @@ public final class ShareWorker {
             }
             consumer.commitSync().forEach((tp, error) -> {
                 if (error.isEmpty()) {
-                    accepted.getOrDefault(tp.partition(), List.of()).forEach(it -> System.out.println("confirmed " + it));
+                    accepted.getOrDefault(tp.partition(), List.of())
+                            .forEach(it -> System.out.println("confirmed " + it));
                 }
             });
         }

@@ -1,6 +1,6 @@
 """A member of a share group that runs until it is killed: `share_worker.py BOOTSTRAP GROUP TOPIC`.
 
-It rejects `invalid` records, always releases `poison` ones, releases `flaky` ones once, and accepts all others. It prints
+It rejects `invalid` records, always releases `poison` ones, releases `flaky` ones once, and accepts the rest. It prints
 `EVENT VALUE DELIVERY_COUNT` when a record is `delivered` or `accepted`, and when the broker has `confirmed` an accept.
 """
 
