@@ -214,7 +214,7 @@ impl DeadLetterWriter {
                 }
                 Ok(0)
             }
-            Err(error) => Err(error),
+            Err(error) => runtime::mutated!("dead-letter-is-not-retried", Err(error), Ok(count)),
         }
     }
 

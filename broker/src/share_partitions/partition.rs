@@ -214,7 +214,11 @@ impl SharePartition {
         });
         self.metrics.count_acknowledgements(acknowledgements, state.start_offset());
         self.schedule(delivery);
-        if changed.iter().all(|batch| batch.state == DeliveryState::Acquired) {
+        if runtime::mutated!(
+            "share-confirms-before-write",
+            changed.iter().all(|it| it.state == DeliveryState::Acquired),
+            true
+        ) {
             return Ok(PendingAcknowledgement(None));
         }
         let (confirm, confirmed) = oneshot::channel();

@@ -248,7 +248,7 @@ fn load_of_the_empty_group_id_ends_on_every_broker() {
         for index in 0..3 {
             let mut request = share_fetch_request("a", id).with_group_id(Some(GroupId(text(""))));
             request.topics[0].partitions[0].partition_index = index;
-            let connection = Cluster::connect(leader(&admin, "spread", index).await).await;
+            let connection = Cluster::connect(leader(&admin, "spread", index as usize).await).await;
             let response = connection.call_at(2, &request).await.unwrap();
             assert_eq!(error_codes(&response), [ErrorCode::UnknownTopicOrPartition]);
         }

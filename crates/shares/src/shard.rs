@@ -199,7 +199,8 @@ impl ShareShard {
 
     /// Returns the offset below which a replay needs no record (`ShareCoordinatorOffsetsManager`).
     pub fn first_needed_offset(&self) -> Offset {
-        self.shares.values().map(|share| share.snapshot_offset).min().unwrap_or(self.latest_offset)
+        let snapshots = self.shares.values().map(|share| share.snapshot_offset);
+        mutated!("share-state-pruned-too-far", snapshots.min(), None).unwrap_or(self.latest_offset)
     }
 
     /// Returns a new snapshot of each share partition that has had none since the last call. Returns none if that

@@ -1,4 +1,4 @@
-//! Pure. Mutants of share groups. Each is a bug that Kafka has had.
+//! Pure. Mutants of share groups. Most are bugs that Kafka has had.
 
 use super::Mutant;
 
@@ -64,6 +64,34 @@ pub(super) const ALL: &[Mutant] = &[
         source: "KAFKA-20742",
         about: "a share group starts at the end of a partition that was added to its topic",
         expected: &["share_groups_skip_nothing"],
+        seeds_max: 400,
+    },
+    Mutant {
+        name: "share-confirms-before-write",
+        source: "KIP-932",
+        about: "a leader confirms an acknowledgement before the share coordinator has it",
+        expected: &["acknowledgements_are_durable"],
+        seeds_max: 400,
+    },
+    Mutant {
+        name: "share-delivers-aborted",
+        source: "KIP-932",
+        about: "a share group with read_committed gets aborted records",
+        expected: &["deliveries_match_log"],
+        seeds_max: 400,
+    },
+    Mutant {
+        name: "share-state-pruned-too-far",
+        source: "ShareCoordinatorOffsetsManager",
+        about: "the share coordinator prunes snapshots that a replay needs",
+        expected: &["share_state_matches_log"],
+        seeds_max: 400,
+    },
+    Mutant {
+        name: "dead-letter-is-not-retried",
+        source: "KIP-1191",
+        about: "a leader archives a record although the write of its dead letter has failed",
+        expected: &["dead_letters_are_kept"],
         seeds_max: 400,
     },
 ];

@@ -9,6 +9,7 @@ use protocol::{
 };
 
 mod acknowledgements_are_durable;
+mod dead_letters_are_kept;
 mod deliveries_match_log;
 mod delivery_states_are_legal;
 mod locks_end_on_time;
@@ -26,6 +27,7 @@ pub(super) const ALL: &[Invariant] = &[
     stale_share_leaders_are_fenced::INVARIANT,
     share_state_matches_log::INVARIANT,
     locks_end_on_time::INVARIANT,
+    dead_letters_are_kept::INVARIANT,
 ];
 
 /// An action of the leader of a share partition, which the ledger has not applied yet.

@@ -91,7 +91,9 @@ impl LogBatch {
             }
             let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
             sometimes!(is_aborted, "a share partition read an aborted batch");
-            let is_deliverable = !is_aborted && !header.is_control() && header.record_count > 0;
+            let is_deliverable = mutated!("share-delivers-aborted", !is_aborted, true)
+                && !header.is_control()
+                && header.record_count > 0;
             Self { offsets: header.base_offset..header.next_offset(), is_deliverable }
         };
         headers.iter().map(describe).collect()

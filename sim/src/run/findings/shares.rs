@@ -98,11 +98,6 @@ impl Explainer<'_> {
             let reset = self.scenario.group_config(&load.group(), "share.auto.offset.reset");
             load.churn && Some(load.group().as_str()) == skipped.group && reset != Some("earliest")
         };
-        let starts_late = self.scenario.share_workloads().any(|load| {
-            let group = load.group();
-            let reset = self.scenario.group_config(&group, "share.auto.offset.reset");
-            load.churn && skipped.group == Some(group.as_str()) && reset != Some("earliest")
-        });
         match trace.reset_at {
             Some(at) => format!("At {} an operator reset or deleted the group's offsets.", self.time(at)),
             None if self.ledger.has_loss(skipped.tp) => {
@@ -112,9 +107,6 @@ impl Explainer<'_> {
                 "The group had no start offset, and share.auto.offset.reset passed the records before it joined.".into()
             }
             None if !self.ledger.is_all_durable() => "The faults may have destroyed the state of the group.".into(),
-            None if starts_late => {
-                "A new group starts where share.auto.offset.reset says, by default at the end.".into()
-            }
             None => "No member received them. A delivery counts towards the limit even if its response is lost.".into(),
         }
     }

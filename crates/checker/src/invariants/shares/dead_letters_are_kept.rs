@@ -1,0 +1,106 @@
+//! Pure. A leader archives a record of a group with a usable dead-letter topic only once that topic has its letter for
+//! good (KIP-1191): the final read finds it, unless the topic has lost or removed records.
+
+use crate::event::{ShareAction, ShareClientEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
+use crate::ledger::{Exemption, each_offset};
+use broker_event::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent};
+use collections::SortedMap;
+use metadata::config::{
+    TopicConfig,
+    share::{ShareGroupConfig, check_dead_letter_topic},
+};
+use protocol::{
+    ids::{BrokerId, Offset, TopicId, TopicPartition},
+    share::SharePartitionKey,
+};
+
+pub const INVARIANT: Invariant = Invariant {
+    name: "dead_letters_are_kept",
+    description: "188: a record that a share group has given up is in its dead-letter topic",
+    holds_after_quorum_restore: false,
+    ..Invariant::stateful::<DeadLettersAreKept>(&[EventKind::Share, EventKind::Member])
+};
+
+/// A `max.message.bytes` that admits the headers of any dead letter of a run.
+const LETTER_BYTES_MAX: u64 = 1_024;
+
+#[derive(Default)]
+struct DeadLettersAreKept {
+    /// The dead-letter topic of each archived record whose letter the final read has not found yet.
+    unread: SortedMap<(SharePartitionKey, Offset), TopicId>,
+    /// Whether the members have begun to stop. The final read may precede later letters.
+    is_ending: bool,
+}
+
+fn usable_topic(ledger: &Ledger, broker: BrokerId, group: &str) -> Option<TopicId> {
+    let (image, properties) = (ledger.image_of(broker), ledger.node_properties.get(&broker)?);
+    let name = ShareGroupConfig::of(image, properties, group).dead_letter_topic?;
+    check_dead_letter_topic(image, properties, &name).ok()?;
+    let has_room = TopicConfig::resolve(image, properties, &name).max_message_bytes as u64 >= LETTER_BYTES_MAX;
+    has_room.then_some(image.topic_by_name(&name)?.id)
+}
+
+fn may_lack_letters(ledger: &Ledger, topic_id: TopicId) -> bool {
+    let Some(topic) = ledger.image.topic(topic_id) else { return true };
+    topic.partitions().map(|(partition, _)| TopicPartition { topic_id, partition }).any(|tp| {
+        ledger.deleted_below(tp) > Offset::ZERO
+            || ledger.cleaned(tp).is_some()
+            || !ledger.is_durable(tp) && ledger.exempt(Exemption::ExceededTolerance)
+    })
+}
+
+impl Check for DeadLettersAreKept {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        match observed.event {
+            AnyEvent::Share(ShareEvent::Leader(
+                key,
+                _,
+                DeliveryAction::Changed(DeliveryChange { cause: ChangeCause::DeadLetter, batches, .. }),
+            )) if !self.is_ending => {
+                if let Some(topic) = usable_topic(ledger, observed.broker, &key.group_id) {
+                    self.unread.extend(each_offset(batches).map(|(offset, _)| ((key.clone(), offset), topic)));
+                }
+            }
+            AnyEvent::ShareClient(ShareClientEvent { group, action, .. }) => match action {
+                ShareAction::Finished { .. } => self.is_ending = true,
+                ShareAction::DeadLetterRead(name, offset, _) => {
+                    if let Some(tp) = ledger.resolve_name(name) {
+                        self.unread.remove(&(SharePartitionKey { group_id: group.to_string(), tp }, *offset));
+                    }
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+        let mut unread = self.unread.iter().filter(|((key, _), _)| end.drained && !ledger.is_topic_deleted(key.tp));
+        match unread.find(|(_, topic)| !may_lack_letters(ledger, **topic)) {
+            Some(((key, offset), topic)) => {
+                Err(format!("{} has given up {} offset {offset}, which {topic} lacks", key.group_id, key.tp))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::fixture::shares::*;
+
+    #[test]
+    fn check_fails_when_final_read_misses_letter() {
+        let (mut check, mut ledger) = (DeadLettersAreKept::default(), held(INVARIANT).ledger);
+        let end = RunEnd { unsettled: None, drained: true };
+        check.unread.insert((key(), Offset(0)), key().tp.topic_id);
+        assert!(check.at_end(&mut ledger, &end).is_err());
+        let action = ShareAction::DeadLetterRead(named_partition().name(), Offset(0), None);
+        let read = ShareClientEvent { group: "workers".into(), member_id: "".into(), action };
+        let observed = ObservedEvent { at: 0, ordinal: 0, broker: BrokerId(1001), event: AnyEvent::ShareClient(&read) };
+        assert!(check.check(&mut ledger, &observed).is_ok() && check.at_end(&mut ledger, &end).is_ok());
+    }
+}
