@@ -13,7 +13,6 @@ mod alter_replica_log_dirs;
 mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
-mod auto_creation;
 mod broker_authenticate;
 mod broker_probe;
 mod config_validation;
@@ -121,10 +120,9 @@ use std::sync::Arc;
 use tracing::Instrument;
 use view::ClusterView;
 
+use crate::auto_creation::AutoTopicCreation;
 pub(crate) use api_versions::api_versions_for;
-pub(crate) use auto_creation::AutoTopicCreation;
 pub(crate) use broker_authenticate::{BrokerChallenge, ChallengeOutcome};
-pub(crate) use produce::validate_own_batch;
 
 /// A broker's links to the other nodes.
 pub struct NodeLinks {

@@ -22,7 +22,10 @@ pub mod throttle;
 pub mod transaction_coordinator;
 mod voter_tracking;
 
+mod auto_creation;
+mod batch_validation;
 mod failure;
+mod forwarding;
 mod handlers;
 mod lifecycle;
 mod metadata_cache;

@@ -12,18 +12,11 @@ use super::{
     Services,
     context::{HandlerResult, RequestContext},
 };
-use crate::controller_link::ControllerLink;
-use bytes::Bytes;
+use crate::forwarding::to_controller;
 use metadata::image::Image;
-use protocol::{
-    error_code::ErrorCode,
-    frame::{LENGTH_BYTES, decode_response, encode_request},
-    ids::MetadataOffset,
-    internal::{deny_super_user, envelope_offset, envelope_throttle_time, require_acls},
-    messages::{EnvelopeRequest, Request},
-};
+use protocol::{error_code::ErrorCode, ids::MetadataOffset, messages::Request};
 use runtime::time::Instant;
-use std::{future::Future, net::IpAddr, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc};
 
 /// The least time that the controller gets to respond, whatever the request's own timeout. When a call times out, the
 /// link abandons the controller, which must not happen to all clients because one of them is impatient.
@@ -107,58 +100,4 @@ pub(super) fn handle<R: ForwardedRequest>(
         R::set_throttle_time(&mut response, forwarder.context.throttle_time_ms());
         forwarder.context.respond(&response)
     }))
-}
-
-/// Sends `request` to the controller in the given API version, on behalf of a client or else of this broker. Returns
-/// the response, and the metadata offset that includes its effects.
-///
-/// # Errors
-/// `REQUEST_TIMED_OUT` if there is no response by the deadline; the request may have taken effect, as in Kafka
-/// (`ForwardingManagerImpl.onTimeout`). Otherwise the error of the envelope itself.
-pub(super) async fn to_controller<R: Request>(
-    controllers: &ControllerLink,
-    client: Option<&RequestContext>,
-    version: i16,
-    request: &R,
-    deadline: Instant,
-) -> Result<(R::Response, Option<MetadataOffset>), ErrorCode> {
-    let (correlation_id, client_id) = client.map_or((0, None), |it| (it.correlation_id, it.client_id.as_deref()));
-    let inner = encode_request(correlation_id, client_id, version, request).map_err(|error| {
-        tracing::error!(version, %error, "request forwarding failed: cannot encode the request");
-        ErrorCode::UnknownServerError
-    })?;
-    let envelope = EnvelopeRequest::default().with_request_data(inner.freeze().slice(LENGTH_BYTES..));
-    let mut envelope =
-        envelope.with_request_principal(client.map(|client| client.connection.principal.to_string().into()));
-    if let Some(RequestContext { connection, .. }) = client {
-        envelope.client_host_address = match connection.peer.ip() {
-            IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
-            IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
-        };
-        if connection.authorizer.needs_acls(&connection.principal) {
-            require_acls(&mut envelope);
-        } else if connection.authorizer.restricts(&connection.principal) {
-            deny_super_user(&mut envelope);
-        }
-    }
-    let forwarded = controllers.call_once(&envelope, deadline).await.map_err(|error| {
-        tracing::info!(%error, "request forwarding failed: the controller did not respond");
-        ErrorCode::RequestTimedOut
-    })?;
-    // The automatic creation of a topic must not stall the connection that a producer sends its records on.
-    let client = client.filter(|client| client.api.key.0 == R::KEY);
-    if let (Some(client), Ok(pause_ms)) = (client, u64::try_from(envelope_throttle_time(&forwarded))) {
-        client.mute(Duration::from_millis(pause_ms));
-    }
-    let offset = envelope_offset(&forwarded);
-    match (ErrorCode::from_wire(forwarded.error_code), forwarded.response_data) {
-        (ErrorCode::None, Some(response)) => {
-            decode_response::<R>(version, response).map(|it| (it, offset)).map_err(|error| {
-                tracing::error!(%error, "request forwarding failed: cannot decode the controller's response");
-                ErrorCode::UnknownServerError
-            })
-        }
-        (ErrorCode::None, None) => Err(ErrorCode::UnknownServerError),
-        (error, _) => Err(error),
-    }
 }

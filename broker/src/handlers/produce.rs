@@ -11,7 +11,6 @@ mod transactional;
 mod validation;
 
 pub(super) use validation::ValidationSlots;
-pub(crate) use validation::validate_own_batch;
 
 use super::{
     Services,

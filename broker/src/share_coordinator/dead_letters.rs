@@ -10,9 +10,9 @@
 
 use super::calls::{PRODUCE_TIMEOUT, ProduceCall, while_leader};
 use super::persister::{BACKOFF_MAX, BACKOFF_MIN, CREATION_BACKOFF};
-use crate::handlers::{AutoTopicCreation, validate_own_batch};
 use crate::inter_broker::{InterBrokerClient, channel::BrokerChannel};
 use crate::partition::{appending::Acks, context::wall_now};
+use crate::{auto_creation::AutoTopicCreation, batch_validation::validate_own_batch};
 use crate::{metadata_cache::MetadataCache, metrics::DeadLetterMetrics};
 use crate::{replica_manager::ReplicaManager, topic_configs::TopicConfigCache};
 use bytes::{Bytes, BytesMut};

@@ -8,7 +8,7 @@ pub use shares::state::ShareState;
 
 use super::calls::{EndOffsetCall, StateCall, while_leader};
 use super::{ShareCoordinator, state_partition};
-use crate::handlers::AutoTopicCreation;
+use crate::auto_creation::AutoTopicCreation;
 use crate::inter_broker::{InterBrokerClient, channel::BrokerChannel};
 use crate::metadata_cache::MetadataCache;
 use crate::partition::{

@@ -82,12 +82,20 @@ pub(super) struct Acknowledgements {
     /// The error of an earlier attempt, which may have taken effect.
     pub earlier_error: Option<ClientError>,
     /// The place of the result among those that a commit waits for.
-    pub awaited_at: Option<usize>,
+    pub result_index: Option<usize>,
 }
 
 impl Acknowledgements {
     pub fn new(tp: TopicPartition, name: PartitionName, skipped: Vec<AcknowledgedRange>) -> Self {
-        Self { tp, name, offsets: SortedMap::new(), skipped, retry_until: None, earlier_error: None, awaited_at: None }
+        Self {
+            tp,
+            name,
+            offsets: SortedMap::new(),
+            skipped,
+            retry_until: None,
+            earlier_error: None,
+            result_index: None,
+        }
     }
 
     /// Returns whether an acknowledgement of `offset` can join these.

@@ -51,8 +51,8 @@ pub(super) struct Deliveries {
     /// The results that the callback has not received.
     results: Vec<AcknowledgementResult>,
     /// The results of the current commit. They start as timeouts, and `awaited_count` of them still are.
-    awaited: Vec<AcknowledgementResult>,
-    awaited_count: usize,
+    commit_results: Vec<AcknowledgementResult>,
+    missing_results: usize,
     is_closing: bool,
 }
 
@@ -68,8 +68,8 @@ impl Deliveries {
             lock_timeout: None,
             error: None,
             results: Vec::new(),
-            awaited: Vec::new(),
-            awaited_count: 0,
+            commit_results: Vec::new(),
+            missing_results: 0,
             is_closing: false,
         }
     }
@@ -189,25 +189,25 @@ impl Deliveries {
 
     /// Starts to collect the results of the application's unfinished acknowledgements, for at most `timeout`.
     pub fn await_results(&mut self, timeout: Duration) {
-        self.awaited.clear();
+        self.commit_results.clear();
         for (broker, session) in self.sessions.iter_mut() {
             for unfinished in session.unfinished().filter(|it| !it.offsets.is_empty()) {
                 let address = format!("broker {broker}");
                 let error = ClientError::Timeout { address, api: "ShareAcknowledge", after: timeout, sent: true };
-                unfinished.awaited_at = Some(self.awaited.len());
-                self.awaited.push(unfinished.result(AcknowledgementOutcome::Unknown(error)));
+                unfinished.result_index = Some(self.commit_results.len());
+                self.commit_results.push(unfinished.result(AcknowledgementOutcome::Unknown(error)));
             }
         }
-        self.awaited_count = self.awaited.len();
+        self.missing_results = self.commit_results.len();
     }
 
     pub fn is_awaiting(&self) -> bool {
-        self.awaited_count > 0
+        self.missing_results > 0
     }
 
     pub fn take_awaited(&mut self) -> Vec<AcknowledgementResult> {
-        self.awaited_count = 0;
-        mem::take(&mut self.awaited)
+        self.missing_results = 0;
+        mem::take(&mut self.commit_results)
     }
 
     pub fn has_results(&self) -> bool {
@@ -295,9 +295,9 @@ impl Deliveries {
                     None => {}
                 }
             }
-            if let Some(awaited) = acknowledgements.awaited_at.and_then(|index| self.awaited.get_mut(index)) {
-                awaited.clone_from(&result);
-                self.awaited_count -= 1;
+            if let Some(slot) = acknowledgements.result_index.and_then(|index| self.commit_results.get_mut(index)) {
+                slot.clone_from(&result);
+                self.missing_results -= 1;
             }
             self.results.push(result);
         }

@@ -95,46 +95,47 @@ impl Scenario {
                 groups.peek().ok_or("the scenario has no share group: write the prefix 'server.' or 'consumer.'")?;
                 groups.for_each(|workload| workload.group_properties.set(name, value));
             }
-            (role @ ("producer" | "consumer"), name) => {
-                let produces = role == "producer";
-                // A key that no workload uses is set all the same, so that validation rejects it.
-                let uses_key = |workload: &crate::Workload| match name {
-                    "renews" => workload.kind == crate::WorkloadKind::Share && workload.is_slow(),
-                    "on_poison" => !workload.poison.is_empty(),
-                    _ => true,
-                };
-                let is_used = self.workloads.iter().any(uses_key);
-                let owner = PropertyOwner::Client { produces, consumes: !produces, ignored: &[] };
-                if owner.classify(name) == KeyUse::OfOtherClient {
-                    return Err(format!("'{name}' belongs to the other kind of client: change the prefix"));
-                }
-                let has_role = |kind: crate::WorkloadKind| if produces { kind.produces() } else { kind.consumes() };
-                let mut clients = self.workloads.iter_mut().filter(|workload| has_role(workload.kind)).peekable();
-                clients.peek().ok_or_else(|| format!("the scenario has no {role}: add a [[workload]]"))?;
-                for workload in clients {
-                    match (produces, name) {
-                        (false, _) if is_used && !uses_key(workload) => {}
-                        (true, "record_bytes") => workload.record_bytes = Some(number(key, value)?),
-                        (false, "processing_time") => workload.processing_time = TimeSpan::parse(value)?,
-                        (false, "renews") => {
-                            workload.renews = value.parse().map_err(|_| unknown("value", value, ["true", "false"]))?;
-                        }
-                        (false, "on_poison") => {
-                            let parsed: Result<_, value::Error> =
-                                PoisonHandling::deserialize(value.into_deserializer());
-                            workload.on_poison =
-                                parsed.map_err(|_| unknown("value", value, ["release", "reject", "crash"]))?;
-                        }
-                        _ => workload.properties.set(name, value),
-                    }
-                }
-            }
+            (role @ ("producer" | "consumer"), name) => self.apply_to_clients(key, role, name, value)?,
             (prefix, _) => {
                 return Err(unknown(
                     "matrix prefix",
                     prefix,
                     ["server", "topic", "group", "producer", "consumer", "cluster"],
                 ));
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_to_clients(&mut self, key: &str, role: &str, name: &str, value: &str) -> Result<(), String> {
+        let produces = role == "producer";
+        // A key that no workload uses is set all the same, so that validation rejects it.
+        let uses_key = |workload: &crate::Workload| match name {
+            "renews" => workload.kind == crate::WorkloadKind::Share && workload.is_slow(),
+            "on_poison" => !workload.poison.is_empty(),
+            _ => true,
+        };
+        let is_used = self.workloads.iter().any(uses_key);
+        let owner = PropertyOwner::Client { produces, consumes: !produces, ignored: &[] };
+        if owner.classify(name) == KeyUse::OfOtherClient {
+            return Err(format!("'{name}' belongs to the other kind of client: change the prefix"));
+        }
+        let has_role = |kind: crate::WorkloadKind| if produces { kind.produces() } else { kind.consumes() };
+        let mut clients = self.workloads.iter_mut().filter(|workload| has_role(workload.kind)).peekable();
+        clients.peek().ok_or_else(|| format!("the scenario has no {role}: add a [[workload]]"))?;
+        for workload in clients {
+            match (produces, name) {
+                (false, _) if is_used && !uses_key(workload) => {}
+                (true, "record_bytes") => workload.record_bytes = Some(number(key, value)?),
+                (false, "processing_time") => workload.processing_time = TimeSpan::parse(value)?,
+                (false, "renews") => {
+                    workload.renews = value.parse().map_err(|_| unknown("value", value, ["true", "false"]))?;
+                }
+                (false, "on_poison") => {
+                    let parsed: Result<_, value::Error> = PoisonHandling::deserialize(value.into_deserializer());
+                    workload.on_poison = parsed.map_err(|_| unknown("value", value, ["release", "reject", "crash"]))?;
+                }
+                _ => workload.properties.set(name, value),
             }
         }
         Ok(())

@@ -209,11 +209,13 @@ impl RecordStatus {
     }
 }
 
+#[instrumentation::mutate]
 fn offsets(batch: &StateBatch) -> Range<Offset> {
     batch.first_offset..after(batch.last_offset, 1)
 }
 
 /// Adds without overflow, because an admin client may reset a group to any offset.
+#[instrumentation::mutate]
 fn after(offset: Offset, count: i64) -> Offset {
     Offset(offset.0.saturating_add(count))
 }

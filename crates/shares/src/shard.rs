@@ -48,6 +48,7 @@ pub struct StateError {
     pub message: &'static str,
 }
 
+#[instrumentation::mutate]
 impl StateError {
     pub(crate) const fn invalid(message: &'static str) -> Self {
         Self { code: ErrorCode::InvalidRequest, message }

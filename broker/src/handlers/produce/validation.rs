@@ -13,16 +13,13 @@
 //! `REQUEST_TIMED_OUT` if it has no thread by the request's timeout.
 
 use super::Rejection;
-use bytes::{Bytes, BytesMut};
-use metadata::config::{CompressionType, TimestampType, TopicConfig};
+use crate::batch_validation::{codec, validate};
+use bytes::Bytes;
+use metadata::config::TopicConfig;
 use protocol::{
     compression::Compression,
     error_code::ErrorCode,
-    ids::WallMillis,
-    record_batch::{
-        BatchError, BatchHeader, ProduceLimits, TimestampRule, patch_max_timestamp, recompress,
-        validate_produced_within,
-    },
+    record_batch::{BatchError, BatchHeader},
 };
 use requests::context::RequestContext;
 use runtime::{
@@ -140,80 +137,14 @@ impl<'a> BatchValidator<'a> {
     }
 }
 
-/// Like [`BatchValidator::validate`], for an uncompressed batch that this broker has built.
-///
-/// # Errors
-/// The code that a producer would get.
-pub(crate) async fn validate_own_batch(
-    mut records: Bytes,
-    config: Arc<TopicConfig>,
-) -> Result<(Bytes, BatchHeader), ErrorCode> {
-    let validation = task::blocking(move || {
-        let header =
-            validate(&mut records, &config, super::TOPIC_IDS_SINCE, &mut 0).map_err(|error| error.error_code())?;
-        Ok((records, header))
-    });
-    validation.await.unwrap_or(Err(ErrorCode::UnknownServerError))
-}
-
-fn validate(
-    records: &mut Bytes,
-    config: &TopicConfig,
-    version: i16,
-    budget: &mut usize,
-) -> Result<BatchHeader, BatchError> {
-    let mut header = validate_produced_within(records, &limits(config, version), budget)?;
-    if BatchHeader::parse(records)?.max_timestamp != header.max_timestamp {
-        let mut patched = BytesMut::from(std::mem::take(records));
-        patch_max_timestamp(&mut patched, header.max_timestamp);
-        *records = patched.freeze();
-        header = BatchHeader::parse(records)?;
-    }
-    match codec(config) {
-        Some((codec, level)) if header.compression() != Some(codec) => {
-            *records = recompress(records, codec, level, config.max_message_bytes as usize)?.freeze();
-            BatchHeader::parse(records)
-        }
-        _ => Ok(header),
-    }
-}
-
-/// Returns the topic's codec and its level, if it has levels, or `None` if the topic keeps the producer's codec.
-fn codec(config: &TopicConfig) -> Option<(Compression, Option<i32>)> {
-    match config.compression_type {
-        CompressionType::Producer => None,
-        CompressionType::Uncompressed => Some((Compression::None, None)),
-        CompressionType::Gzip => Some((Compression::Gzip, Some(config.compression_gzip_level))),
-        CompressionType::Snappy => Some((Compression::Snappy, None)),
-        CompressionType::Lz4 => Some((Compression::Lz4, None)),
-        CompressionType::Zstd => Some((Compression::Zstd, Some(config.compression_zstd_level))),
-    }
-}
-
-fn limits(config: &TopicConfig, version: i16) -> ProduceLimits {
-    let bounded = |millis: u64| i64::try_from(millis).unwrap_or(i64::MAX);
-    ProduceLimits {
-        max_message_bytes: config.max_message_bytes as usize,
-        max_record_bytes: config.max_decompressed_message_bytes as usize,
-        produce_version: version,
-        keys_required: config.cleanup_policy.compact,
-        timestamps: match config.message_timestamp_type {
-            TimestampType::LogAppendTime => TimestampRule::LogAppendTime,
-            TimestampType::CreateTime => TimestampRule::CreateTime {
-                now: WallMillis(time::wall_now()),
-                before_ms_max: bounded(config.message_timestamp_before_max_ms),
-                after_ms_max: bounded(config.message_timestamp_after_max_ms),
-            },
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{handlers::fixture::context, partition::tests::run};
     use futures_util::FutureExt;
+    use metadata::config::CompressionType;
     use metadata::{config::Properties, image::Image};
+    use protocol::ids::WallMillis;
     use protocol::{
         api::PRODUCE,
         ids::{ProducerEpoch, ProducerId, Sequence},

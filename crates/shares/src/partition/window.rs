@@ -51,6 +51,7 @@ pub(super) struct Window {
     spans: Vec<Span>,
 }
 
+#[instrumentation::mutate]
 impl RecordStatus {
     /// The status of every record above the window.
     pub const NEW: Self = Self {
@@ -72,6 +73,7 @@ impl RecordStatus {
     }
 }
 
+#[instrumentation::mutate]
 impl Span {
     pub fn batch(&self) -> StateBatch {
         self.status.batch(&self.offsets)

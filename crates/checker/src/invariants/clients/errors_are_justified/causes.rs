@@ -87,14 +87,7 @@ impl<'a> ErrorResponse<'a> {
             Cause::NewMetadata => self.has_new_metadata(),
             Cause::BrokerDisturbed => ledger.health.undisturbed_since(&[exchange.broker]) >= from,
             Cause::Corruption => ledger.health.has_corruption && !exchange.is(&[api::PRODUCE]),
-            Cause::OversizedBatch => {
-                // The limit applies after the leader has converted the batch to the topic's `compression.type`.
-                batch(exchange, &self.entry).is_some_and(|(it, _)| {
-                    let may_expand =
-                        it.record_count > 1 && it.compression() != Some(protocol::compression::Compression::None);
-                    may_expand || it.size() as u64 * 9 / 8 > ledger.health.batch_limit_min
-                })
-            }
+            Cause::OversizedBatch => self.may_be_oversized(),
             Cause::CompactedTopic => exchange.is(&[api::PRODUCE]) && ledger.health.compacts,
             Cause::Rebalance => self.may_rebalance(),
             Cause::MemberRemoved => self.may_be_removed(),
@@ -189,6 +182,14 @@ impl<'a> ErrorResponse<'a> {
 
     fn is_share_state_replaced(&self) -> bool {
         self.share_key().is_some_and(|it| self.ledger.shares.replaced.contains(&*it.group_id))
+    }
+
+    /// The limit applies after the leader has converted the batch to the topic's `compression.type`.
+    fn may_be_oversized(&self) -> bool {
+        batch(self.exchange, &self.entry).is_some_and(|(it, _)| {
+            let may_expand = it.record_count > 1 && it.compression() != Some(protocol::compression::Compression::None);
+            may_expand || it.size() as u64 * 9 / 8 > self.ledger.health.batch_limit_min
+        })
     }
 
     fn may_lack_share_coordinator(&self) -> bool {

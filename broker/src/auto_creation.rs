@@ -4,11 +4,7 @@
 //! Each topic has at most one CreateTopics request in flight, however many clients request it
 //! (`DefaultAutoTopicCreationManager`).
 
-use super::{context::RequestContext, forward, view::text};
-use crate::{
-    config::ServerConfig, controller_link::ControllerLink, group_coordinator::OFFSETS_TOPIC,
-    metadata_cache::MetadataCache,
-};
+use crate::{config::ServerConfig, controller_link::ControllerLink, forwarding, metadata_cache::MetadataCache};
 use collections::SortedSet;
 use metadata::config::{Properties, share::ACCEPTS_DEAD_LETTERS};
 use protocol::{
@@ -18,9 +14,10 @@ use protocol::{
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
         topic_name,
     },
-    topic_name::SHARE_STATE_TOPIC,
+    topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
     transaction::TRANSACTION_STATE_TOPIC,
 };
+use requests::context::RequestContext;
 use runtime::{
     sync::{Lock, LockRank},
     time::{self, Instant},
@@ -48,13 +45,13 @@ struct InFlightGuard<'a> {
 
 impl AutoTopicCreation {
     /// Creates a manager with no requests in flight.
-    pub(super) fn new(properties: Arc<Properties>, metadata: MetadataCache, forwarding: Arc<ControllerLink>) -> Self {
+    pub(crate) fn new(properties: Arc<Properties>, metadata: MetadataCache, forwarding: Arc<ControllerLink>) -> Self {
         Self { properties, metadata, forwarding, in_flight: Lock::new(LockRank::AutoCreation, SortedSet::new()) }
     }
 
     /// Creates the topics with the broker's default partition count and replication factor, and waits until the
     /// metadata has all of them or the deadline passes. Failures are only logged; the caller checks the metadata.
-    pub(super) async fn create(&self, context: &RequestContext, names: Vec<String>, deadline: Instant) {
+    pub(crate) async fn create(&self, context: &RequestContext, names: Vec<String>, deadline: Instant) {
         self.create_for(Some(context), names, deadline).await;
     }
 
@@ -115,7 +112,7 @@ async fn request(
     let timeout = i32::try_from((deadline - time::now()).as_millis()).unwrap_or(i32::MAX);
     let request =
         CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect()).with_timeout_ms(timeout);
-    match forward::to_controller(&owner.forwarding, client, VERSION, &request, deadline).await {
+    match forwarding::to_controller(&owner.forwarding, client, VERSION, &request, deadline).await {
         Ok((response, _)) => {
             let existing = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
             let mut failed = response.topics.iter().filter(|topic| !existing.contains(&topic.error_code));
@@ -195,5 +192,7 @@ fn dead_letter_topic(name: &str) -> CreatableTopic {
 }
 
 fn config(name: &str, value: String) -> CreatableTopicConfig {
-    CreatableTopicConfig::default().with_name(text(name)).with_value(Some(StrBytes::from_string(value)))
+    CreatableTopicConfig::default()
+        .with_name(StrBytes::from_string(name.to_string()))
+        .with_value(Some(StrBytes::from_string(value)))
 }
