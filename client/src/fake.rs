@@ -95,7 +95,7 @@ impl FakeCluster {
             partitions: (0..partitions).map(|index| (PartitionIndex(index), FakePartition::new(BrokerId(1)))).collect(),
             faults: SortedMap::new(),
             requests: Vec::new(),
-            api_versions_max: 4,
+            api_versions_max: 5,
             versions_max: SortedMap::new(),
             producer_ids: 1000,
             group: group::FakeGroup::new(),

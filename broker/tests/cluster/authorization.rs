@@ -459,7 +459,8 @@ fn inter_broker_listener_serves_followers_but_not_consumers_when_clients_are_den
         let unknown = &[ErrorCode::UnknownTopicOrPartition];
         let topic = list_offsets_request::ListOffsetsTopic::default().with_name(topic_name("missing"));
         let request = ListOffsetsRequest::default().with_topics(vec![topic.with_partitions(vec![Default::default()])]);
-        sender.send(7, request.clone().with_replica_id((-1).into()), &[TOPIC_DENIED]).await;
+        // A group coordinator asks as a consumer, for the lag of a share group.
+        sender.send(7, request.clone().with_replica_id((-1).into()), unknown).await;
         sender.send(7, request.with_replica_id(2.into()), unknown).await;
         let topic = offset_for_leader_epoch_request::OffsetForLeaderTopic::default().with_topic(topic_name("missing"));
         let request = OffsetForLeaderEpochRequest::default().with_replica_id(2.into());

@@ -341,7 +341,7 @@ fn offset_for_leader_epoch_returns_epoch_end_offset() {
 }
 
 #[test]
-fn inter_broker_plane_serves_replication_but_not_produce() {
+fn inter_broker_plane_serves_replication_but_no_produce_to_ordinary_topic() {
     run(10, || async {
         let cluster = Cluster::start(3);
         let connection = cluster.connect_when_ready().await;
@@ -352,7 +352,8 @@ fn inter_broker_plane_serves_replication_but_not_produce() {
         assert_eq!(in_sync, 3);
         let brokers = Cluster::connect_as_broker(at).await;
         let request = produce_request("orders", 0, batch(&["b"]), 1);
-        assert!(brokers.call(&request).await.is_err(), "the inter-broker plane does not serve Produce");
+        let code = brokers.call_at(12, &request).await.unwrap().responses[0].partition_responses[0].error_code;
+        assert_eq!(code, ErrorCode::TopicAuthorizationFailed.code(), "a broker produces only dead letters");
     });
 }
 

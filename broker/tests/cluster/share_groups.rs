@@ -14,9 +14,13 @@ fn group() -> GroupId {
     GroupId(text(GROUP))
 }
 
-/// Starts three nodes with three records in `orders`. The creation of `__share_group_state` needs all nodes.
+/// Starts three nodes with three records in `orders`. A write to `__share_group_state` needs all nodes.
 async fn cluster() -> Cluster {
-    let configs = [("offsets.topic.num.partitions", "1"), ("share.coordinator.state.topic.num.partitions", "2")];
+    let configs = [
+        ("offsets.topic.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "2"),
+        ("share.coordinator.state.topic.min.isr", "3"),
+    ];
     let cluster = Cluster::start_with(3, &configs);
     let connection = cluster.connect_when_ready().await;
     create_topic(&connection, "orders", 1, 3, &[]).await;

@@ -14,7 +14,8 @@ use protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, 
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest, DeleteGroupsResponse,
     DescribeGroupsRequest, DescribeGroupsResponse, GroupId, ListGroupsRequest, ListGroupsResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse, StrBytes, consumer_group_describe_response,
+    OffsetDeleteResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, StrBytes,
+    consumer_group_describe_response, share_group_describe_response,
 };
 
 /// The group id that ListGroups returns.
@@ -43,6 +44,7 @@ pub(super) fn handle(
         }
         api::DESCRIBE_GROUPS => encode(head, &describe(cluster, body(head), error)),
         api::CONSUMER_GROUP_DESCRIBE => encode(head, &describe_consumer(body(head), error)),
+        api::SHARE_GROUP_DESCRIBE => encode(head, &describe_share(body(head))),
         api::DELETE_GROUPS => encode(head, &delete(cluster, body(head), error)),
         api::OFFSET_DELETE => encode(head, &delete_offsets(cluster, body(head), error)),
         _ => return None,
@@ -57,6 +59,14 @@ fn state(cluster: &FakeCluster) -> Option<&'static str> {
         (false, _) if group.stable_generation().is_some() => Some("Stable"),
         (false, _) => Some("PreparingRebalance"),
     })
+}
+
+/// The fake cluster has no share groups.
+fn describe_share(request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
+    let absent =
+        share_group_describe_response::DescribedGroup::default().with_error_code(ErrorCode::GroupIdNotFound.code());
+    let groups = request.group_ids.into_iter().map(|id| absent.clone().with_group_id(id));
+    ShareGroupDescribeResponse::default().with_groups(groups.collect())
 }
 
 fn list(cluster: &FakeCluster, request: &ListGroupsRequest) -> Option<ListedGroup> {

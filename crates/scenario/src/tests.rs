@@ -186,7 +186,10 @@ fn acks_1_turns_default_idempotence_off() {
 fn file_has_kafka_defaults_unless_it_says_otherwise_and_a_copy_says_which() {
     let (kafka, gregor) = (scenario("", "", ""), scenario("cluster.defaults = 'gregor'", "", ""));
     assert_eq!(kafka.cluster.properties_of(1)["broker.session.timeout.ms"], "9000");
-    assert!(gregor.cluster.properties_of(1).is_empty());
+    assert_eq!(
+        Vec::from_iter(gregor.cluster.properties_of(1).into_keys()),
+        ["group.share.min.record.lock.duration.ms"]
+    );
     assert!(kafka.to_toml().contains("defaults = \"kafka\"") && gregor.to_toml().contains("defaults = \"gregor\""));
 }
 

@@ -45,7 +45,7 @@ fn may_lack_letters(ledger: &Ledger, topic_id: TopicId) -> bool {
     let Some(topic) = ledger.image.topic(topic_id) else { return true };
     topic.partitions().map(|(partition, _)| TopicPartition { topic_id, partition }).any(|tp| {
         ledger.deleted_below(tp) > Offset::ZERO
-            || ledger.cleaned(tp).is_some()
+            || ledger.cleaned(tp).is_some_and(|cleaned| cleaned.has_removals())
             || !ledger.is_durable(tp) && ledger.exempt(Exemption::ExceededTolerance)
     })
 }
