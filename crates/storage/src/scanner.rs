@@ -10,7 +10,7 @@ pub(crate) use validation::BatchConstraints;
 
 use crate::{batch_reader::BatchReader, gap_index::GapEntries, leader_epochs::LeaderEpochs, segment::Damage};
 use protocol::{
-    compression::Compression,
+    compression::decompress,
     ids::Offset,
     record_batch::{BatchError, BatchHeader, HEADER_BYTES, MAGIC_AT, check_crc},
 };
@@ -26,6 +26,8 @@ const LENGTH_AT: Range<usize> = 8..12;
 const SECTOR_BYTES: u64 = 512;
 /// The largest batch that is tested for a single flipped bit. In a larger one, too many other errors look like that.
 const ONE_BIT_BYTES_MAX: u64 = 2 << 20;
+/// The most that is decompressed to confirm the length of a damaged batch.
+const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 
 /// The next part of a segment file.
 pub(crate) enum Found {
@@ -252,14 +254,10 @@ impl SegmentScanner {
             lengths.extend(rest.windows(8).zip(0..).filter(|(bytes, _)| *bytes == next).map(|(_, at)| at).take(32));
         }
         // A producer can give the start of its batch the CRC of the whole, and put a forged batch behind it. So the end
-        // of the records must confirm a length, unless one flipped bit is the only explanation of it.
-        let is_stored_length_wrong = self.facts.expected.offset < self.facts.synced_below
-            && !as_stored.map_or(Ok(false), |(header, _)| self.ends_at_boundary(position, &header))?;
+        // of the records must confirm a length, unless one flipped bit has shortened it.
         for header in lengths.into_iter().filter_map(with_length) {
             let flipped_bits = (header.batch_length ^ stored_length).count_ones();
-            let is_explained = flipped_bits <= 1
-                && (header.batch_length >= stored_length
-                    || is_stored_length_wrong && header.compression() != Some(Compression::None));
+            let is_explained = flipped_bits <= 1 && header.batch_length >= stored_length;
             if (flipped_bits == 0 || self.ends_at_boundary(position, &header)?)
                 && self.reader.check_crc(position, &header)?.is_ok()
                 && (is_explained || self.is_whole(position, &header)?)
@@ -278,9 +276,10 @@ impl SegmentScanner {
         Ok(end == self.size || self.reader.has_header_at(end)?)
     }
 
-    /// Returns whether a batch is uncompressed, and ends with its last record.
+    /// Returns whether a batch ends with its last record. A leader accepts no other bytes after a compressed stream.
     fn is_whole(&mut self, position: u64, header: &BatchHeader) -> io::Result<bool> {
         let records = self.bytes(position + HEADER_BYTES as u64..position + header.size() as u64)?;
-        Ok(header.compression() == Some(Compression::None) && are_records(records, header.record_count))
+        let records = header.compression().and_then(|codec| decompress(codec, records, DECOMPRESSED_BYTES_MAX).ok());
+        Ok(records.is_some_and(|records| are_records(&records, header.record_count)))
     }
 }
