@@ -217,6 +217,8 @@ pub struct Ledger {
     /// The controllers that have not caught up since they lost their disks, and those that a
     /// dynamic quorum has removed.
     pub catching_up: SortedSet<BrokerId>,
+    /// The voters whose removal is requested and not committed. Raft applies it as soon as it is appended.
+    leaving_voters: SortedSet<BrokerId>,
     /// The latest voters that a dynamic quorum has committed, with the index of their Raft entry.
     committed_voters: Option<(u64, SortedSet<BrokerId>)>,
     /// The number of faults started, by kind.

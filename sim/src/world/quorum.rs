@@ -87,6 +87,10 @@ impl SimCluster {
         if is_partial && !voters.iter().filter(|other| **other != id).all(has_all) {
             return Err("a stale disk could let a lagging voter win the election");
         }
+        let is_electing = self.ledger().health.active_controller.is_none_or(|(active, _)| !self.is_up(active.0));
+        if is_partial && is_electing && voters.iter().any(|other| *other != id && !self.is_up(*other)) {
+            return Err("a stale disk could vote twice in one term");
+        }
         Ok(())
     }
 

@@ -55,7 +55,7 @@ impl CompactionHistory {
     }
 
     /// Returns whether any record was removed from any replica.
-    pub(super) fn has_removals(&self) -> bool {
+    pub(crate) fn has_removals(&self) -> bool {
         !self.removed.is_empty()
     }
 

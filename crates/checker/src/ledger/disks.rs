@@ -32,6 +32,9 @@ impl Ledger {
 
     pub(super) fn fault_began(&mut self, id: u32, kind: &'static str, impairs: &Impairment) {
         *self.faults.entry(kind).or_default() += 1;
+        if kind == "remove-voter" {
+            self.leaving_voters.extend(impairs.hosts().into_iter().map(BrokerId));
+        }
         if let Impairment::Nodes(nodes) = impairs
             && DIRECTORY_FAULTS.contains(&kind)
         {

@@ -120,7 +120,7 @@ impl Faulted<'_> {
         outside.extend(self.peers(leader).filter(|id| Some(*id) != controller && state.replicas.contains(id)));
         // To catch up, a voter may need all the others, and so may a corrupt replica.
         let is_whole = self.obstacles.is_empty();
-        let votes = |id: &BrokerId| is_whole || !ledger.catching_up.contains(id);
+        let votes = |id: &BrokerId| is_whole || !ledger.catching_up.contains(id) && !ledger.leaving_voters.contains(id);
         let voters: Vec<_> = ledger.health.voters.iter().copied().filter(votes).collect();
         let minority = ledger.controllers.saturating_sub(1) / 2;
         let counts =

@@ -84,6 +84,7 @@ impl Ledger {
             self.catching_up.extend(before.difference(&voters));
             self.catching_up.retain(|id| before.contains(id) || !voters.contains(id));
         }
+        self.leaving_voters.retain(|id| voters.contains(id));
         self.committed_voters = Some((index, voters));
     }
 

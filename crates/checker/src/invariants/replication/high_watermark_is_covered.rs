@@ -70,7 +70,9 @@ impl Check for HighWatermarkIsCovered {
                 let others = maximal_isr.iter().filter(|member| **member != broker && ledger.is_current(**member));
                 for member in others.filter(|member| !ledger.has_stale_follower_epoch(broker, *partition, **member)) {
                     let Some(replica) = ledger.replica(*member, *partition) else { continue };
-                    if replica.log_end_offset < *high_watermark {
+                    if replica.log_end_offset < *high_watermark
+                        && !is_lost_to_successor(ledger, *partition, *leader_epoch, replica.log_end_offset)
+                    {
                         return Err(format!(
                             "{partition}: leader {broker} has high watermark {high_watermark}, but {member} \
                              ends at {}",
@@ -86,6 +88,12 @@ impl Check for HighWatermarkIsCovered {
             _ => Ok(()),
         }
     }
+}
+
+/// A replaced leader may count a fetch from before the follower truncated for an uncleanly elected one.
+fn is_lost_to_successor(ledger: &Ledger, tp: TopicPartition, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
+    let latest = ledger.committed.get(&tp).and_then(|committed| committed.leader);
+    latest.is_some_and(|(_, latest)| leader_epoch < latest) && ledger.excuses_offset(tp, offset)
 }
 
 fn within_log(

@@ -83,6 +83,7 @@ impl<'a> ErrorResponse<'a> {
             }
             Cause::ShareStateUnavailable => exchange.is(&SHARE_STATE_APIS) && self.may_lack_share_coordinator(),
             Cause::ShareStateReplaced => self.is_share_state_replaced(),
+            Cause::ShareStateNotLoaded => exchange.is(&[api::SHARE_ACKNOWLEDGE]) && self.may_lack_share_state(),
             Cause::NoSuchTopic => self.lacks_topic(),
             Cause::NewMetadata => self.has_new_metadata(),
             Cause::BrokerDisturbed => ledger.health.undisturbed_since(&[exchange.broker]) >= from,
@@ -190,6 +191,16 @@ impl<'a> ErrorResponse<'a> {
             let may_expand = it.record_count > 1 && it.compression() != Some(protocol::compression::Compression::None);
             may_expand || it.size() as u64 * 9 / 8 > self.ledger.health.batch_limit_min
         })
+    }
+
+    /// A leader also drops a share partition that is unused and has no locks.
+    fn may_lack_share_state(&self) -> bool {
+        let (ledger, broker, Some(key)) = (self.ledger, self.exchange.broker, self.share_key()) else { return false };
+        let held_since = ledger
+            .shares
+            .leader(&key, broker)
+            .and_then(|it| it.records.values().filter_map(|record| Some(record.lock.as_ref()?.since)).min());
+        held_since.is_none_or(|since| since >= self.from || since <= ledger.role_changed_at(broker, key.tp))
     }
 
     fn may_lack_share_coordinator(&self) -> bool {

@@ -29,6 +29,8 @@ pub(super) enum Cause {
     CoordinatorUnreachable,
     /// The request needs a share coordinator or another leader, of which one may have been unavailable.
     ShareStateUnavailable,
+    /// An acknowledgement has reached a leader before any fetch of its leader epoch has loaded the share partition.
+    ShareStateNotLoaded,
     /// An operator has reset or deleted the share group.
     ShareStateReplaced,
     /// The request needs no partition, and a fault may have kept it from the controller.
@@ -102,6 +104,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         &[E::UnknownTopicOrPartition, E::UnknownTopicId, E::InconsistentTopicId],
         &[
             NoSuchTopic,
+            ShareStateNotLoaded,
             AnswerOf(&[api::DELETE_SHARE_GROUP_OFFSETS]),
             BrokerDisturbed,
             ShareStateReplaced,
