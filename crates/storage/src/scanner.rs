@@ -10,13 +10,13 @@ pub(crate) use validation::BatchConstraints;
 
 use crate::{batch_reader::BatchReader, gap_index::GapEntries, leader_epochs::LeaderEpochs, segment::Damage};
 use protocol::{
-    compression::decompress,
+    compression::Compression,
     ids::Offset,
-    record_batch::{BatchError, BatchHeader, HEADER_BYTES, MAGIC_AT, check_crc},
+    record_batch::{BatchError, BatchHeader, HEADER_BYTES, MAGIC_AT, check_crc, records},
 };
 use runtime::disk::File;
 use std::{io, ops::Range};
-use validation::{are_records, flipped_byte, validate_header};
+use validation::{flipped_byte, validate_header};
 
 /// The read size of a scan, in bytes.
 const SCAN_BYTES: usize = 1 << 20;
@@ -276,10 +276,17 @@ impl SegmentScanner {
         Ok(end == self.size || self.reader.has_header_at(end)?)
     }
 
-    /// Returns whether a batch ends with its last record. A leader accepts no other bytes after a compressed stream.
+    /// Returns whether a batch ends with its last record. A compressed stream can go on with frames that have no records,
+    /// in which a producer can hide a batch. Unlike a base offset, they start with a zero byte only if that sector is lost.
     fn is_whole(&mut self, position: u64, header: &BatchHeader) -> io::Result<bool> {
-        let records = self.bytes(position + HEADER_BYTES as u64..position + header.size() as u64)?;
-        let records = header.compression().and_then(|codec| decompress(codec, records, DECOMPRESSED_BYTES_MAX).ok());
-        Ok(records.is_some_and(|records| are_records(&records, header.record_count)))
+        let end = position + header.size() as u64;
+        let sector = self.bytes(end - end % SECTOR_BYTES..self.size.min((end + 1).next_multiple_of(SECTOR_BYTES)))?;
+        let is_lost = sector.iter().all(|byte| *byte == 0);
+        let may_go_on = sector.get((end % SECTOR_BYTES) as usize).is_some_and(|next| *next != 0 || is_lost);
+        let mut batch = self.bytes(position..end)?.to_vec();
+        batch[LENGTH_AT].copy_from_slice(&header.batch_length.to_be_bytes());
+        batch[MAGIC_AT] = 2;
+        let has_ended = !may_go_on || header.compression() == Some(Compression::None);
+        Ok(has_ended && records(&batch, DECOMPRESSED_BYTES_MAX).is_ok())
     }
 }

@@ -62,12 +62,3 @@ pub(super) fn flipped_byte(stored: u32, computed: u32, size: u64) -> Option<u64>
     // The first four bytes are those of the stored CRC, which follows the magic.
     Some(if from_end < 4 { MAGIC_AT as u64 + 1 + from_end } else { size + 3 - from_end })
 }
-
-/// Returns whether `bytes` are exactly `count` uncompressed records, each of which starts with its length as a varint.
-pub(super) fn are_records(bytes: &[u8], count: i32) -> bool {
-    let rest = (0..count).try_fold(bytes, |rest, _| {
-        let (varint, rest) = rest.split_at(rest.iter().take(5).position(|byte| *byte < 0x80)? + 1);
-        rest.get(varint.iter().rev().fold(0, |zigzag, byte| (zigzag << 7) | usize::from(byte & 0x7f)) / 2..)
-    });
-    rest.is_some_and(<[u8]>::is_empty)
-}

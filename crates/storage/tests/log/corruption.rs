@@ -466,3 +466,35 @@ fn scrub_accepts_no_batch_from_record_of_damaged_batch() {
         assert_eq!(damaged(&log), [0]);
     });
 }
+
+#[test]
+fn scrub_accepts_no_batch_from_skippable_frame_of_damaged_batch() {
+    simulated(1, |disk, device| async move {
+        // Each frame ends with the CRC so far, so the batch has the same CRC with and without the last one.
+        let add_frame = |batch: &mut Vec<u8>, contents: &[u8]| {
+            let end = batch.len() + 1024;
+            batch.extend([0x184d_2a50_u32, 1016].map(u32::to_le_bytes).concat());
+            batch.extend(contents);
+            batch.resize(end - 4, 1);
+            batch.extend(crc32c(&batch[21..]).to_le_bytes());
+        };
+        let (plain, mut forged) = (plain_batch(1, 0), plain_batch(1, 0));
+        patch(&mut forged, Offset(2), LeaderEpoch(0));
+        let zstd = protocol::compression::Compression::Zstd;
+        let mut batch = protocol::record_batch::recompress(&plain, zstd, None, 4096).expect("batch is valid").to_vec();
+        add_frame(&mut batch, &[]);
+        add_frame(&mut batch, &[]);
+        add_frame(&mut batch, &[&plain[8..], &forged[..]].concat());
+        let (length, crc) = (batch.len() as u32 - 12, crc32c(&batch[21..]));
+        batch[8..12].copy_from_slice(&length.to_be_bytes());
+        batch[17..21].copy_from_slice(&crc.to_be_bytes());
+
+        let mut log = create(&disk, LogConfig::default()).await;
+        leader_append(&mut log, batch, 0).expect("disk is healthy");
+        leader_append(&mut log, plain_batch(5, 0), 0).expect("disk is healthy");
+        let file = disk.open(&segments(&device)[0], runtime::disk::OpenMode::Existing).expect("disk is healthy");
+        file.write_at(&[0], 3000).expect("disk is healthy");
+        scrub(&mut log);
+        assert_eq!(damaged(&log), [0]);
+    });
+}
