@@ -27,6 +27,10 @@ impl Row {
     }
 }
 
+fn allows_small_segments(scenario: &Scenario) -> bool {
+    scenario.cluster.defaults == scenario::Defaults::Short
+}
+
 fn may_lose_records(scenario: &Scenario) -> bool {
     scenario.budget() == Budget::Beyond
 }
@@ -68,7 +72,7 @@ pub(super) const SERVER: &[Row] = &[
     between("alter.log.dirs.replication.quota.window.num", 2, 11),
     between("alter.log.dirs.replication.quota.window.size.seconds", 1, 2),
     // Logs
-    between("log.segment.bytes", 2_048, 8_192).always(),
+    between("log.segment.bytes", 2_048, 8_192).always().only_if(allows_small_segments),
     between("log.retention.check.interval.ms", 300, 3_000).always(),
     between("gregor.log.dir.io.timeout.ms", 1_000, 5_000).always(),
     between("log.cleaner.backoff.ms", 200, 15_000),

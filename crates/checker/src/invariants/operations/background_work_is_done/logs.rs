@@ -124,7 +124,7 @@ impl OpenLogs {
                     add("emptied its idle log by retention.ms", replica.log_end_offset, 0, age);
                 }
                 // The cleaner merges newer records into the first segment, which then does not age.
-                if replica.leading.is_some()
+                if ledger.leading_since(broker, tp) < ledger.now
                     && age < ledger.now
                     && !ledger.has_heavy_load
                     && !config.cleanup_policy.compact
