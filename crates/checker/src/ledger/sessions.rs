@@ -83,6 +83,8 @@ pub struct ReceivedEpoch {
     pub epoch: i32,
     /// When the member sent the request.
     pub sent_at: u64,
+    /// The broker that answered, which may be a deposed coordinator.
+    pub broker: BrokerId,
     received_at: u64,
 }
 
@@ -156,7 +158,12 @@ impl MemberSession {
         };
         let is_new = self.epochs.last().is_none_or(|last| last.epoch != epoch);
         if is_new && exchange.answers().iter().all(|entry| entry.error().is_none()) {
-            self.epochs.push(ReceivedEpoch { epoch, sent_at: exchange.sent_at, received_at: now });
+            self.epochs.push(ReceivedEpoch {
+                epoch,
+                sent_at: exchange.sent_at,
+                broker: exchange.broker,
+                received_at: now,
+            });
         }
     }
 

@@ -165,7 +165,7 @@ fn set_client_properties(draws: &KeyedRng, workload: &mut Workload, place: &str,
 pub fn change(draws: &KeyedRng, scenario: &Scenario) -> AdminOperation {
     let pair = |row: &Row| (row.name.to_owned(), row.value(draws, "change"));
     let one_of = |mut rows: Vec<Row>| {
-        rows.retain(|row| !row.is_fixed);
+        rows.retain(|row| !row.is_fixed && (row.suits)(scenario));
         vec![pair(draws.pick("key", 0, &rows))]
     };
     match (draws.draw("resource", 0) % 4, scenario.first_group()) {

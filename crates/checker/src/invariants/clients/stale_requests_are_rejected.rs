@@ -41,7 +41,7 @@ fn stale_member(ledger: &Ledger, exchange: &Exchange) -> Option<String> {
     // A failover loses what a classic group has not logged, and a late join can bring a member back.
     let since = coordinating_since(ledger, exchange, ledger.offsets_partition(group));
     let member = ledger.sessions.member(group, id).filter(|member| member.unanswered_joins == 0)?;
-    later.retain(|received| received.sent_at > since);
+    later.retain(|received| received.sent_at > since && received.broker == exchange.broker);
     let tolerated = match exchange.api.key {
         api::CONSUMER_GROUP_HEARTBEAT => 1,
         api::OFFSET_COMMIT if member.last_join.is_none() || ledger.groups.epochs(group).next().is_some() => usize::MAX,

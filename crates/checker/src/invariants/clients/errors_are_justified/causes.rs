@@ -6,7 +6,7 @@ use crate::{
     ledger::{AFTERMATH_MAX, AnswerSource, Exemption, GroupSessions, Ledger, NEVER, SECOND, is_in_progress},
 };
 use collections::SortedMap;
-use groups::record::CurrentAssignmentValue;
+use groups::record::{CurrentAssignmentValue, Record, ShareRecord};
 use metadata::image::Image;
 use protocol::{
     api::{self, ApiKey},
@@ -347,6 +347,14 @@ impl<'a> ErrorResponse<'a> {
     fn has_stale_epoch(&self) -> Option<bool> {
         let (ledger, exchange) = (self.ledger, self.exchange);
         let (group, id, sent) = (self.entry.group?, exchange.member()?, exchange.generation()?);
+        if exchange.is(&[api::SHARE_GROUP_HEARTBEAT]) {
+            return ledger.groups.records_of(group).rev().find_map(|(_, record)| match record {
+                Record::Share { record: ShareRecord::CurrentAssignment(member, value), .. } if **member == *id => {
+                    Some(value.as_ref().is_none_or(|current| current.member_epoch.0 != sent))
+                }
+                _ => None,
+            });
+        }
         let (_, joined_in) = ledger.sessions.member(group, id).filter(|member| member.unanswered_joins == 0)?.joined?;
         let Some(current) = self.assignments(group, id).next().flatten() else { return Some(true) };
         if current.member_epoch.0 <= sent || !exchange.is(&[api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT]) {
