@@ -57,7 +57,7 @@ mirror_both_ways() {
   try "Apache Kafka starts" "$here/kafka/server" "$work/kafka-mirror" $((port + 80)) start
   try "both clusters have records and a group" "$python" "$here/python/mirror.py" fill "$boot" "$kafka"
   sed "s/@GREGOR@/$boot/; s/@KAFKA@/$kafka/" "$here/kafka/mirror-maker.properties" >"$work/mirror-maker.properties"
-  java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dlog4j2.level=INFO -cp "$GREGOR_INTEROP/kafka/*" \
+  java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dlog4j2.level=INFO -cp "$GREGOR_INTEROP/connect/*" \
     org.apache.kafka.connect.mirror.MirrorMaker "$work/mirror-maker.properties" \
     >"$work/mirror-maker.log" 2>&1 </dev/null &
   mirror_pid=$!

@@ -9,6 +9,12 @@ mark_up_to_date() { cat "${@:2}" | sha256sum >"$GREGOR_INTEROP/$1.sum"; }
 
 set_up_java() {
   "$here/kafka/tool" TopicCommand --version >/dev/null || return
+  if ! is_up_to_date connect "$here/kafka/connect.xml"; then
+    rm -rf "$GREGOR_INTEROP/connect"
+    mvn -q -B -f "$here/kafka/connect.xml" dependency:copy-dependencies -DincludeScope=runtime \
+      -DoutputDirectory="$GREGOR_INTEROP/connect" || return
+    mark_up_to_date connect "$here/kafka/connect.xml"
+  fi
   local sources=("$here"/java/*.java "$here"/services/*.java)
   is_up_to_date java "${sources[@]}" && return
   rm -rf "$GREGOR_INTEROP/java"

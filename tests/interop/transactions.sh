@@ -44,9 +44,11 @@ expect_transaction_version() {
 
 # application KIND KILLS NAME: runs python/applications.py as the check NAME.
 application() {
+  local libraries=kafka
+  [ "$1" != connect ] || libraries=connect
   try "$3" "$python" "$here/python/applications.py" "$1" "$boot" "$control" "$2" "$work/$1" \
     java -Xmx384m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dlog4j2.level=WARN \
-    -cp "$GREGOR_INTEROP/java:$GREGOR_INTEROP/kafka/*"
+    -cp "$GREGOR_INTEROP/java:$GREGOR_INTEROP/$libraries/*"
   tail -n 1 "$work/out" | sed 's/^/      /'
 }
 
