@@ -161,8 +161,8 @@ transaction_file_tools() {
   report "kafka-dump-log --transaction-log-decoder reads $(grep -c '^| offset: ' "$work/decoded") records" \
     $code "$work/undecoded"
   grep -F '"transactionalId":"held"' "$work/decoded" >"$work/held"
-  for state in 0:Empty 1:Ongoing 2:PrepareCommit 3:PrepareAbort 4:CompleteCommit 5:CompleteAbort; do
-    expect "the log contains the state ${state#*:}" "\"transactionStatus\":${state%:*}" cat "$work/held"
+  for state in Empty Ongoing PrepareCommit PrepareAbort CompleteCommit CompleteAbort; do
+    expect "the log contains the state $state" "\"transactionStatus\":\"$state\"" cat "$work/held"
   done
   # A broker writes the indexes of an active segment when it shuts down.
   $control stop >/dev/null
