@@ -206,6 +206,7 @@ impl TransactionHistory {
             TransactionAction::OffsetsFetched { offsets } => self.offsets_fetched(client, offsets),
             TransactionAction::InputEnded { group, ends } => self.input_ended(group, ends),
             TransactionAction::FinalReadCompleted => self.has_final_read = true,
+            TransactionAction::Ended => {}
         }
     }
 

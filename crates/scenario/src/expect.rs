@@ -159,6 +159,15 @@ macro_rules! expect_table {
 
 history::with_outcomes!(expect_table);
 
+impl Expect {
+    /// Removes the lower bounds. They say what a timeline causes, and so do not apply to a run with other faults.
+    pub fn remove_minimums(&mut self) {
+        for name in OutcomeName::ALL {
+            self.set(name, self.get(name).map(|bounds| Bounds { min: None, ..bounds }));
+        }
+    }
+}
+
 /// An outcome that differs from its expectation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissedExpectation {

@@ -27,7 +27,7 @@ pub struct RunFailure {
     /// What two runs that fail in the same way have in common: the name of the violated invariant; `panic`,
     /// `deadlock`, `time-limit`, `stuck` or `accounting`; `setup` or `step`; the key of the first missed
     /// expectation; or `service`. A user's service fails with `lost`, `duplicated`, `reordered`, `aborted_read`,
-    /// `check`, `stalled` or `unfinished`.
+    /// `check`, `stalled`, `unfinished` or the key of a missed expectation.
     pub name: String,
     /// A description of the failure.
     pub what: String,

@@ -26,6 +26,7 @@ pub fn needs_baseline(scenario: &Scenario) -> bool {
 pub fn without_faults(scenario: &Scenario) -> Scenario {
     let mut scenario = Scenario { timeline: Vec::new(), ..scenario.clone() };
     scenario.service_mut().into_iter().for_each(|service| service.expected = None);
+    scenario.expect.remove_minimums();
     scenario
 }
 

@@ -96,11 +96,12 @@ struct Search<'a> {
 /// # Errors
 /// A process cannot be started, or a temporary file cannot be written.
 pub async fn run(
-    (name, scenario): (&str, Scenario),
+    (name, mut scenario): (&str, Scenario),
     options: &SearchOptions<'_>,
     limits: &SearchLimits,
     on_event: &dyn Fn(SearchEvent<'_>),
 ) -> Result<(ServiceSearchReport, SearchEnding), BatchError> {
+    scenario.expect.remove_minimums();
     let started_at = time::now();
     let further = limits.time.map(|limit| limit - LAST_RUNS_TIME.min(limit / 3));
     let search = Search {

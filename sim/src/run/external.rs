@@ -6,6 +6,7 @@ use crate::{
     workloads::ClientHosts,
 };
 use history::outcomes::{Fates, Outcomes};
+use scenario::RunEvidence;
 
 /// A user's service with the clients that write its input and judge its output.
 pub trait ServiceHarness: ExternalService {
@@ -38,8 +39,8 @@ pub struct ServiceResult {
 }
 
 impl ServiceResult {
-    /// Puts the result into the outcome of its run. A violation comes before the service's failure, and that before a
-    /// step that did not happen.
+    /// Puts the result into the outcome of its run. A violation comes before the service's failure, then a step that
+    /// did not happen, and last any other missed expectation.
     pub fn complete(self, scenario: &Scenario, outcome: &mut RunOutcome) {
         let (violation, other) = match outcome.failure.take() {
             Some(failure) if failure.kind == FailureKind::Violation => (Some(failure), None),
@@ -47,8 +48,11 @@ impl ServiceResult {
         };
         let is_judged = self.failure.as_ref().is_none_or(|failure| failure.name != UNUSABLE);
         outcome.missed = if is_judged { scenario.missed_expectations(&self.outcomes) } else { Vec::new() };
+        let missed = RunEvidence { missed: &outcome.missed, ..RunEvidence::default() }.verdict(scenario);
+        let missed = missed.map(|failure| RunFailure { kind: FailureKind::Service, ..failure });
         let after_faults = outcome.faults_injected();
-        outcome.failure = violation.or(self.failure.map(|failure| RunFailure { after_faults, ..failure })).or(other);
+        outcome.failure =
+            violation.or(self.failure.or(other).or(missed).map(|failure| RunFailure { after_faults, ..failure }));
         outcome.outcomes = self.outcomes;
         outcome.fates = self.fates;
         outcome.findings = self.findings;
@@ -95,5 +99,26 @@ impl Runner {
                 () = changed.notified() => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn service_that_keeps_its_promise_fails_when_it_misses_an_expectation() {
+        let failure = |expect: &str| {
+            let text = "title = 't'\nduration = '9s'\ntopic = [{ name = 'in' }, { name = 'out' }]\n[[workload]]\n\
+                        kind = 'produce'\ntopic = 'in'\nrecords = 4\n[[workload]]\nkind = 'service'\ntopic = 'in'\n\
+                        command = ['x']\noutput = ['out']\n[expect]\n";
+            let (scenario, mut outcome) = (Scenario::parse(&format!("{text}{expect}")).unwrap(), RunOutcome::default());
+            let outcomes = Outcomes { lost: Some(0), duplicated: Some(0), reprocessed: Some(2), ..Outcomes::default() };
+            ServiceResult { outcomes, ..ServiceResult::default() }.complete(&scenario, &mut outcome);
+            outcome.failure.map(|failure| failure.what)
+        };
+        assert_eq!(failure("reprocessed = 2"), None);
+        assert_eq!(failure("reprocessed = 0").unwrap(), "reprocessed is 2, expected 0");
+        assert_eq!(failure("lost = { min = 1 }").unwrap(), "lost is 0, expected at least 1");
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     world::{OVER_BUDGET, RunObservers},
 };
 use collections::SortedMap;
-use history::outcomes::{FinalLog, MeasuredRecord, Measurements, OutcomeName};
+use history::outcomes::{FinalLog, MeasuredRecord, Measurements, OutcomeMeter, OutcomeName};
 use runtime::simulation::now_ns;
 use scenario::{RunEvidence, Scenario, schedule::OmittedStep};
 
@@ -15,7 +15,7 @@ impl RunOutcome {
     /// the checker and the measurements show.
     pub fn judged(
         scenario: &Scenario,
-        (checker, measured): (&InvariantChecker, &Measurements),
+        (checker, meter, measured): (&InvariantChecker, &OutcomeMeter, &Measurements),
         began_at: u64,
         evidence: &RunEvidence<'_>,
     ) -> Self {
@@ -28,6 +28,10 @@ impl RunOutcome {
             .or_else(|| Some(("accounting", ledger.check_accounting(measured).err()?, end_seconds)));
         let evidence = RunEvidence { violation, missed: &missed, end_seconds, ..*evidence };
         let (failure, omitted_steps) = (evidence.verdict(scenario), evidence.optional_steps());
+        let failure = failure.or_else(|| {
+            let why = scenario.unsent_poison(|topic, number| meter.has_sent(topic, number))?;
+            RunEvidence { setup_error: Some(&why), ..evidence }.verdict(scenario)
+        });
         let (outcomes, fates) = (measured.outcomes, measured.fates.clone());
         Self { failure, outcomes, fates, missed, omitted_steps, ..Self::default() }
     }
@@ -93,12 +97,8 @@ impl Runner {
             faults: ledger.faults.values().sum(),
             ..RunEvidence::default()
         };
-        let mut judged = RunOutcome::judged(scenario, (&shared.checker, &measured), self.began_at, &evidence);
-        if judged.failure.is_none()
-            && let Some(why) = scenario.unsent_poison(|topic, number| shared.meter.has_sent(topic, number))
-        {
-            judged.failure = RunEvidence { setup_error: Some(&why), ..RunEvidence::default() }.verdict(scenario);
-        }
+        let judged =
+            RunOutcome::judged(scenario, (&shared.checker, &shared.meter, &measured), self.began_at, &evidence);
         let explainer = Explainer { scenario, ledger, causes: &shared.causes, began_at: self.began_at };
         let mut findings = explainer.findings(&measured, self.offline.as_deref().unwrap_or_default());
         findings.sort_by_key(|finding| judged.missed.iter().all(|missed| missed.name != finding.outcome));

@@ -1,6 +1,8 @@
 //! The in-flight operations of a client process, whose outcome a kill leaves unknown.
 
-use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, RecordTag};
+use crate::event::{
+    ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, RecordTag, TransactionAction, TransactionEvent,
+};
 use collections::SortedMap;
 use runtime::{
     observe,
@@ -16,6 +18,7 @@ pub struct PendingOperations(Arc<Lock<Pending>>);
 struct Pending {
     sent: SortedMap<RecordTag, NamedPartition>,
     member: Option<GroupMember>,
+    transactional_client: Option<u32>,
 }
 
 impl Default for PendingOperations {
@@ -45,17 +48,23 @@ impl PendingOperations {
         self.0.lock().member = member.cloned();
     }
 
-    /// Records that the process has ended: its pending sends get an unknown outcome, and its group member ends.
+    /// Notes that the process runs the transactional producers with this writer id.
+    pub(super) fn set_transactional(&self, client: u32) {
+        self.0.lock().transactional_client = Some(client);
+    }
+
+    /// Records that the process has ended: its pending sends get an unknown outcome, and its group member and its
+    /// transactional producer end.
     pub fn abandon(&self) {
-        let (sent, member) = {
-            let mut pending = self.0.lock();
-            (std::mem::take(&mut pending.sent), pending.member.take())
-        };
+        let Pending { sent, member, transactional_client } = std::mem::take(&mut *self.0.lock());
         for (tag, to) in sent {
             observe::emit(|| ClientEvent::SendUnknown { to, tag });
         }
         if let Some(member) = member {
             observe::emit(|| MemberEvent { member, action: MemberAction::Ended });
+        }
+        if let Some(client) = transactional_client {
+            observe::emit(|| TransactionEvent { client, action: TransactionAction::Ended });
         }
     }
 }

@@ -72,6 +72,7 @@ impl TransactionalProducer {
         pending: PendingOperations,
         healed: Shutdown,
     ) -> Self {
+        pending.set_transactional(client);
         let (producer, deliveries) = (None, Vec::new());
         Self { cluster, client, healed, sent: 0, options, pending, producer, begun: 0, must_abort: false, deliveries }
     }

@@ -103,6 +103,8 @@ pub enum TransactionAction {
         /// The requests that a broker may still receive.
         unanswered: UnansweredRequests,
     },
+    /// The process has exited or was killed, so a call in progress gets no result.
+    Ended,
     /// A consumer uses `read_committed`. This precedes its first poll.
     ReadsCommitted {
         /// The reader id under which its polls are reported.
@@ -146,6 +148,7 @@ impl Event for TransactionEvent {
             TransactionAction::AbortInvoked => "transaction-abort-invoked",
             TransactionAction::Aborted => "transaction-aborted",
             TransactionAction::Failed { .. } => "producer-failed",
+            TransactionAction::Ended => "producer-ended",
             TransactionAction::ReadsCommitted { .. } => "reads-committed",
             TransactionAction::OffsetFetchInvoked { .. } => "stable-offset-fetch-invoked",
             TransactionAction::OffsetsFetched { .. } => "stable-offset-fetch-completed",
@@ -178,6 +181,7 @@ impl Event for TransactionEvent {
             | TransactionAction::Failed { .. }
             | TransactionAction::ReadsCommitted { .. }
             | TransactionAction::OffsetFetchInvoked { .. }
+            | TransactionAction::Ended
             | TransactionAction::FinalReadCompleted => {}
         }
     }

@@ -294,8 +294,10 @@ impl OutcomeMeter {
         use TransactionAction::*;
         let client = *client;
         match action {
-            InitInvoked { .. } | CommitInvoked | AbortInvoked => self.waits.coordinator_called(at, client),
-            Initialized { .. } | Committed | Aborted => self.waits.coordinator_responded(at, client),
+            InitInvoked { .. } | OffsetsSent { .. } | CommitInvoked | AbortInvoked => {
+                self.waits.coordinator_called(at, client)
+            }
+            Initialized { .. } | Committed | Aborted | Ended => self.waits.coordinator_wait_ended(at, client),
             _ => {}
         }
         match (action, self.current.get(&client).and_then(|name| self.transactions.get_mut(name))) {

@@ -35,11 +35,16 @@ pub(super) struct WriteWaits {
     /// Since when each transactional producer has waited for its coordinator.
     coordinators: SortedMap<u32, u64>,
     last_partitions: SortedMap<u32, PartitionName>,
+    /// The waits that ended before any producer had named a partition.
+    before_first_send: Vec<(u64, u64)>,
     longest: Option<Outage>,
 }
 
 impl WriteWaits {
     pub fn sent(&mut self, at: u64, writer: u32, partition: PartitionName) {
+        for (from, to) in self.before_first_send.drain(..) {
+            Outage::keep_longest(&mut self.longest, &partition, from, to);
+        }
         self.last_partitions.insert(writer, partition.clone());
         let (sends, since) = self.sends.entry((writer, partition)).or_default();
         *sends += 1;
@@ -65,16 +70,21 @@ impl WriteWaits {
         self.coordinators.entry(client).or_insert(at);
     }
 
-    /// A producer writes nothing while it waits for its coordinator, so that is an outage of its last partition.
-    pub fn coordinator_responded(&mut self, at: u64, client: u32) {
-        if let Some((since, partition)) = self.coordinators.remove(&client).zip(self.last_partitions.get(&client)) {
-            Outage::keep_longest(&mut self.longest, partition, since, at);
+    /// A producer writes nothing while it waits for its coordinator, so that is an outage of its last partition, or
+    /// before its first send of another producer's. A failed call does not end the wait, but the end of the process does.
+    pub fn coordinator_wait_ended(&mut self, at: u64, client: u32) {
+        let Some(since) = self.coordinators.remove(&client) else { return };
+        match self.last_partitions.get(&client).or(self.last_partitions.values().next()) {
+            Some(partition) => Outage::keep_longest(&mut self.longest, partition, since, at),
+            None => self.before_first_send.push((since, at)),
         }
     }
 
-    /// Returns the longest outage. A send without a result waits until `end`.
+    /// Returns the longest outage. A send or a call without a result waits until `end`.
     pub fn longest(&self, end: u64) -> Option<Outage> {
-        let mut longest = self.longest.clone();
+        let mut ended = self.clone();
+        self.coordinators.keys().for_each(|client| ended.coordinator_wait_ended(end, *client));
+        let mut longest = ended.longest;
         for ((_, partition), (_, since)) in self.sends.iter().filter(|(_, (sends, _))| *sends > 0) {
             Outage::keep_longest(&mut longest, partition, since.unwrap_or(end), end);
         }

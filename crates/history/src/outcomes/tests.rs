@@ -244,6 +244,20 @@ fn wait_for_commit_is_write_outage() {
 }
 
 #[test]
+fn unanswered_commit_is_write_outage_until_its_process_ends() {
+    let waiting = || History::default().begin().write(&[None]).act(1_000, TransactionAction::CommitInvoked);
+    let outage = |history: History| history.poll(50_000, 2, 0, tag(0)).finish().write_outage_ms;
+    assert_eq!(outage(waiting()), Some(49_000));
+    assert_eq!(outage(waiting().act(4_000, TransactionAction::Ended)), Some(3_000));
+}
+
+#[test]
+fn wait_for_coordinator_before_first_send_is_write_outage() {
+    let history = History::default().init().act(7_000, TransactionAction::Ended);
+    assert_eq!(history.send(9_000, 0, None).acknowledge(9_001, 0).finish().write_outage_ms, Some(7_000));
+}
+
+#[test]
 fn restarted_consumer_ends_read_outage_of_its_predecessor() {
     let history = History::default().start(2, true).write(&[None]).reads(1, &[0]);
     let history = history.send(1_000, 1, None).acknowledge(1_000, 1).start(3, true);

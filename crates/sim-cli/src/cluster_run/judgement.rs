@@ -65,16 +65,16 @@ pub fn describe(history: &[(u64, HistoryEvent)], began_at: u64) -> String {
 
 /// Returns the result of a run.
 pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: PlayedRun) -> RunOutcome {
-    let (measured, checker) = (measure(scenario, history, &played), check(scenario, history, &played));
+    let mut meter = OutcomeMeter::default();
+    history.iter().for_each(|(at, event)| meter.observe(*at, &**event));
+    let (measured, checker) = (measure(scenario, &meter, &played), check(scenario, history, &played));
     let (omitted, recovery_time) = (&played.timeline.omitted, played.recovery_time);
     let evidence = RunEvidence { omitted, recovery_time, ..RunEvidence::default() };
-    let judged = RunOutcome::judged(scenario, (&checker, &measured), played.began_at, &evidence);
+    let judged = RunOutcome::judged(scenario, (&checker, &meter, &measured), played.began_at, &evidence);
     RunOutcome { faults: played.timeline.faults, ..judged }
 }
 
-fn measure(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &PlayedRun) -> Measurements {
-    let mut meter = OutcomeMeter::default();
-    history.iter().for_each(|(at, event)| meter.observe(*at, &**event));
+fn measure(scenario: &Scenario, meter: &OutcomeMeter, played: &PlayedRun) -> Measurements {
     // No fault on real processes destroys stored bytes, so the replicas of an offline partition have its records.
     let final_log = FinalLog {
         removal: &|record| scenario.removal_from(&record.partition.topic),
@@ -98,7 +98,11 @@ fn check(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &PlayedRu
         // The invariants of groups compare the events of members with the coordinator's.
         let event: &dyn Any = &**event;
         let of_transaction = || event.downcast_ref().map(AnyEvent::Transaction);
-        let Some(event) = event.downcast_ref().map(AnyEvent::Client).or_else(of_transaction) else { continue };
+        let of_share_group = || event.downcast_ref().map(AnyEvent::ShareClient);
+        let Some(event) = event.downcast_ref().map(AnyEvent::Client).or_else(of_transaction).or_else(of_share_group)
+        else {
+            continue;
+        };
         checker.observe(&ObservedEvent { at: *at, ordinal, broker: BrokerId(-1), event });
     }
     checker.end(&RunEnd { drained: played.unsettled.is_none(), unsettled: played.unsettled.clone() });

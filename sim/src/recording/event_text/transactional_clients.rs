@@ -38,6 +38,7 @@ pub(super) fn describe(event: &TransactionEvent) -> EventText {
         TransactionAction::InputEnded { group, ends } => {
             (true, format!("finds the input of {group} to end: {}", list(ends)))
         }
+        TransactionAction::Ended => (false, "has ended".into()),
         TransactionAction::FinalReadCompleted => (true, "has read every partition with read_committed".into()),
     };
     EventText { event: event.kind(), partition: None, what, notable }
