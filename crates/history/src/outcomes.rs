@@ -130,7 +130,7 @@ macro_rules! with_outcomes {
             /// The most acknowledged records that a consumer or a group had yet to process at any time. The default is
             /// any.
             lag: Lag lag false,
-            /// The rebalances that the groups completed after they had formed. The default is any.
+            /// The rebalances that the `group` workloads completed after they had formed. The default is any.
             rebalances: Rebalances rebalances false,
             /// Partitions that have no leader, or accept no `acks=all` writes, after all faults have ended. The default
             /// is 0.

@@ -74,12 +74,20 @@ impl Scenario {
             &workload.transactions;
         let count = |kind, topic| self.workloads.iter().filter(|load| load.kind == kind && load.topic == topic).count();
         let is_recreated = |topic: &String| count(WorkloadKind::Recreate, topic.clone()) > 0;
+        // A `transact` client keeps its transaction open until its next record is due.
+        let always_times_out = || {
+            let timeout = workload.options(self.cluster.defaults).producer().transaction_timeout;
+            timeout.as_millis() * u128::from(workload.rate_per_s) < 1_000
+        };
         let problem = match workload.kind {
             _ if !workload.is_transactional() => return Ok(()),
             _ if *abort_percent >= 100 => "it commits nothing: write an 'abort_percent' below 100",
             _ if *offsets_percent.max(pause_percent) > 100 => "a percentage is above 100: lower it",
             WorkloadKind::Transact if *offsets_percent > 0 && is_recreated(&workload.topic) => {
                 "a 'recreate' workload deletes its offsets: remove 'offsets_percent'"
+            }
+            WorkloadKind::Transact if self.generated.is_none() && always_times_out() => {
+                "each transaction times out before the next record: raise 'transaction.timeout.ms' or 'rate_per_s'"
             }
             WorkloadKind::Transact => return Ok(()),
             _ if topics.is_empty() || topics.contains(&workload.topic) => {
@@ -110,6 +118,15 @@ mod tests {
         let scenario = parse("pipeline", "topics = [\"out\"], protocol = \"v1\"").expect("the scenario is valid");
         assert_eq!(scenario.workloads[0].transactions.abort_percent, 20);
         assert_eq!(Scenario::parse(&scenario.to_toml()), Ok(scenario));
+    }
+
+    #[test]
+    fn check_rejects_timeout_below_the_time_between_two_records() {
+        let mut scenario = parse("transact", "").expect("the scenario is valid");
+        scenario.workloads[0].properties.set("transaction.timeout.ms", 100);
+        assert!(scenario.check().is_ok());
+        scenario.workloads[0].rate_per_s = 9;
+        assert!(scenario.check().is_err());
     }
 
     #[test]

@@ -206,6 +206,18 @@ impl OutcomeMeter {
         let Some(record) = self.records.get(&tag) else { return };
         self.sends.add_fate(fate);
         self.waits.completed(at, tag.writer, &record.partition.name(), fate == Fate::Acknowledged);
+        // A send that fails after the call to abort may only have been cancelled.
+        let is_open = record.transaction.is_some_and(|name| self.transactions[&name].result.is_none());
+        if is_open && fate != Fate::Acknowledged {
+            self.transaction_failed(at, tag.writer);
+        }
+    }
+
+    /// Leaves out the members of a pipeline, which may have no input to try again. Their stall is a read outage.
+    fn transaction_failed(&mut self, at: u64, client: u32) {
+        if !self.readers.ids.contains_key(&client) {
+            self.waits.transaction_failed(at, client);
+        }
     }
 
     fn polled(&mut self, at: u64, reader: u32, (from, offset): (&NamedPartition, Offset), tag: RecordTag) {
@@ -233,6 +245,8 @@ impl OutcomeMeter {
     }
 
     fn observe_reader(&mut self, at: u64, ReaderEvent { application, action }: &ReaderEvent) {
+        // If all partitions are offline, no final read shows how long the readers have waited.
+        self.last_event_at = at;
         match action {
             ReaderAction::Reached(ends) if *application == Application::Standalone(ClientEvent::COMMITTED_DRAIN) => {
                 for (partition, end) in ends {
@@ -293,11 +307,15 @@ impl OutcomeMeter {
     fn observe_transaction(&mut self, at: u64, TransactionEvent { client, action }: &TransactionEvent) {
         use TransactionAction::*;
         let client = *client;
+        let has_records = self.current_mut(client).is_some_and(|own| !own.records.is_empty());
         match action {
             InitInvoked { .. } | OffsetsSent { .. } | CommitInvoked | AbortInvoked => {
                 self.waits.coordinator_called(at, client)
             }
-            Initialized { .. } | Committed | Aborted | Ended => self.waits.coordinator_wait_ended(at, client),
+            CommitRejected { .. } | Failed { .. } => self.transaction_failed(at, client),
+            Committed if has_records => self.waits.coordinator_wait_ended(at, client),
+            Initialized { .. } | Committed | Aborted => self.waits.coordinator_responded(at, client),
+            Ended => self.waits.coordinator_wait_ended(at, client),
             _ => {}
         }
         match (action, self.current.get(&client).and_then(|name| self.transactions.get_mut(name))) {
@@ -434,6 +452,7 @@ impl OutcomeMeter {
             let (joined_at, mut waits) = (reader.joined_at(), Vec::new());
             for (name, records) in partitions.iter().filter(|(name, _)| reader.topics.contains(&*name.topic)) {
                 let (reads, mut awaited) = (reader.partitions.get(name).unwrap_or(&nothing), Vec::new());
+                let mut end = self.last_send_at;
                 for record in records {
                     let in_log = in_log[&record.tag];
                     let is_passed = in_log == Fate::Present && reads.passed_at(record).is_some();
@@ -450,7 +469,11 @@ impl OutcomeMeter {
                         Some(Fate::DeadLettered) => {
                             all.count(OutcomeName::DeadLettered, Some(record), Some(application))
                         }
-                        Some(Fate::Unread) => all.count(OutcomeName::Unread, Some(record), Some(application)),
+                        Some(Fate::Unread) => {
+                            // The reader still waits for the record after the producers have stopped.
+                            end = self.last_event_at;
+                            all.count(OutcomeName::Unread, Some(record), Some(application));
+                        }
                         _ => {}
                     }
                     let is_processed = reads.processed.contains_key(&record.tag);
@@ -467,7 +490,7 @@ impl OutcomeMeter {
                         all.delays.reads.push((record.sent_at, waited_until.saturating_sub(record.sent_at)));
                     }
                 }
-                reads.time_waits(name, &awaited, self.last_send_at, &mut all.read_outage);
+                reads.time_waits(name, &awaited, end, &mut all.read_outage);
             }
             all.delays.add_reader(&waits);
         }

@@ -1,7 +1,7 @@
 //! Pure. Outages, and the measurement of those of producers. All times are in nanoseconds.
 
 use crate::event::PartitionName;
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 
 /// A time in which a client had work for a partition and made no progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,8 @@ pub(super) struct WriteWaits {
     sends: SortedMap<(u32, PartitionName), (u64, Option<u64>)>,
     /// Since when each transactional producer has waited for its coordinator.
     coordinators: SortedMap<u32, u64>,
+    /// The producers that have committed no record since a transaction failed.
+    failing: SortedSet<u32>,
     last_partitions: SortedMap<u32, PartitionName>,
     /// The waits that ended before any producer had named a partition.
     before_first_send: Vec<(u64, u64)>,
@@ -70,9 +72,23 @@ impl WriteWaits {
         self.coordinators.entry(client).or_insert(at);
     }
 
+    /// The acknowledgements in transactions that fail are no progress, so the producer waits until it commits a record.
+    pub fn transaction_failed(&mut self, at: u64, client: u32) {
+        self.coordinator_called(at, client);
+        self.failing.insert(client);
+    }
+
+    /// Records the success of a call that has committed no record.
+    pub fn coordinator_responded(&mut self, at: u64, client: u32) {
+        if !self.failing.contains(&client) {
+            self.coordinator_wait_ended(at, client);
+        }
+    }
+
     /// A producer writes nothing while it waits for its coordinator, so that is an outage of its last partition, or
     /// before its first send of another producer's. A failed call does not end the wait, but the end of the process does.
     pub fn coordinator_wait_ended(&mut self, at: u64, client: u32) {
+        self.failing.remove(&client);
         let Some(since) = self.coordinators.remove(&client) else { return };
         match self.last_partitions.get(&client).or(self.last_partitions.values().next()) {
             Some(partition) => Outage::keep_longest(&mut self.longest, partition, since, at),

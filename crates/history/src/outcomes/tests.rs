@@ -190,6 +190,7 @@ fn write_outage_spans_failed_sends_but_not_idle_time() {
 fn write_outage_ends_with_failed_send_when_producer_is_replaced() {
     let fenced = ClientEvent::SendRejected { to: orders(), tag: tag(1), error: "INVALID_PRODUCER_EPOCH".into() };
     let history = History::default().write(&[None]).send(9_000, 1, None).at(10_000, &fenced).init();
+    let history = history.act(0, TransactionAction::Aborted);
     assert_eq!(history.send(90_000, 2, None).acknowledge(90_500, 2).finish().write_outage_ms, Some(1_000));
 }
 
@@ -255,6 +256,30 @@ fn unanswered_commit_is_write_outage_until_its_process_ends() {
 fn wait_for_coordinator_before_first_send_is_write_outage() {
     let history = History::default().init().act(7_000, TransactionAction::Ended);
     assert_eq!(history.send(9_000, 0, None).acknowledge(9_001, 0).finish().write_outage_ms, Some(7_000));
+}
+
+#[test]
+fn write_outage_lasts_from_failed_transaction_until_a_record_is_committed() {
+    use TransactionAction::{AbortInvoked, Aborted, CommitRejected, Committed};
+    let outage = |history: History| {
+        let history = history.act(1_000, Aborted).begin().act(2_000, Committed);
+        let history = history.begin().send(7_000, 1, None).acknowledge(7_000, 1).act(8_000, Committed);
+        history.poll(50_000, 2, 1, tag(1)).finish().write_outage_ms
+    };
+    let rejected = || CommitRejected { error: String::new() };
+    assert_eq!(outage(History::default().begin().write(&[None]).act(1_000, rejected())), Some(7_000));
+    let unknown = ClientEvent::SendUnknown { to: orders(), tag: tag(0) };
+    assert_eq!(outage(History::default().begin().send(1_000, 0, None).at(1_000, &unknown)), Some(7_000));
+    // An abort by choice, and a member of a pipeline.
+    assert_eq!(outage(History::default().begin().write(&[None]).act(1_000, AbortInvoked)), Some(0));
+    assert_eq!(outage(History::default().start(1, true).begin().write(&[None]).act(1_000, rejected())), Some(0));
+}
+
+#[test]
+fn unread_record_is_awaited_after_the_last_send_even_if_its_partition_is_offline() {
+    let history = History { is_stored: true, ..History::default() }.start(2, true).write(&[None]);
+    let all = history.finished().finish();
+    assert_eq!([all.unread, all.lag, all.read_outage_ms, all.end_to_end_latency_ms], [1, 1, 50_000, 50_000].map(Some));
 }
 
 #[test]
