@@ -29,7 +29,9 @@ pub struct ShareGroupTrace {
     /// Each delivery, by its count, and whether the application is done with it. Only a new entry is progress, so a
     /// record that circulates for ever is none.
     steps: SortedSet<(TopicPartition, Offset, i16, bool)>,
-    progressed_at: u64,
+    /// When each partition last had such progress.
+    progressed_at: SortedMap<TopicPartition, u64>,
+    check_began_at: u64,
     /// When each member last received records.
     polled_at: SortedMap<Arc<str>, u64>,
 }
@@ -40,7 +42,7 @@ impl ShareGroupTrace {
         if let Some(it) = action.delivery() {
             let is_done = matches!(action, ShareAction::Processed(_) | ShareAction::Failed(_));
             if self.steps.insert((it.from.by_id(), it.offset, it.delivery_count, is_done)) {
-                self.progressed_at = at;
+                self.progressed_at.insert(it.from.by_id(), at);
             }
         }
         match (action, action.delivery().and_then(|delivery| delivery.tag)) {
@@ -62,15 +64,22 @@ impl ShareGroupTrace {
             (ShareAction::Crashed, _) => self.crashes.push(at),
             (ShareAction::ResetInvoked(..) | ShareAction::DeleteInvoked(_), _) => _ = self.reset_at.get_or_insert(at),
             (ShareAction::Finished { topic, lag }, _) => {
-                self.endings.insert(topic.clone(), (*lag, at - self.progressed_at));
+                let progressed_at = self.progressed_at.values().copied().max().unwrap_or(0);
+                self.endings.insert(topic.clone(), (*lag, at - progressed_at));
             }
             _ => {}
         }
     }
 
     /// Forgets the deliveries so far, whose counts a failover or a reset may repeat.
-    pub fn begin_progress_check(&mut self) {
+    pub fn begin_progress_check(&mut self, at: u64) {
         self.steps.clear();
+        self.check_began_at = at;
+    }
+
+    /// Returns the time from the beginning of the check until the last progress in a partition.
+    pub fn worked_for(&self, tp: TopicPartition) -> u64 {
+        self.progressed_at.get(&tp).map_or(0, |at| at.saturating_sub(self.check_began_at))
     }
 }
 
@@ -78,7 +87,7 @@ impl ShareGroupTrace {
 mod tests {
     use super::*;
     use history::{event::ShareDelivery, transactions::script::named_partition};
-    use protocol::ids::BrokerId;
+    use protocol::ids::{BrokerId, PartitionIndex};
 
     #[test]
     fn delivery_is_no_progress_when_its_count_repeats() {
@@ -90,5 +99,10 @@ mod tests {
         }
         trace.observe(9, &"m".into(), &ShareAction::Finished { topic: "orders".into(), lag: Some(1) });
         assert_eq!(trace.endings["orders"], (Some(1), 7));
+        let served = named_partition().by_id();
+        let starved = TopicPartition { partition: PartitionIndex(9), ..served };
+        assert_eq!([served, starved].map(|tp| trace.worked_for(tp)), [2, 0]);
+        trace.begin_progress_check(9);
+        assert_eq!(trace.worked_for(served), 0);
     }
 }

@@ -67,7 +67,7 @@ impl Runner {
         let pipelines_ns = if self.scenario.has_transactions() { PIPELINE_STOP_TIMEOUT_NS } else { 0 };
         self.within(limit + pipelines_ns, why, running.stop_writers()).await?;
         self.await_transactions().await?;
-        self.cluster.shared().borrow_mut().causes.share_groups.values_mut().for_each(|it| it.begin_progress_check());
+        self.begin_share_progress_check();
         self.program_error = self.within(limit, why, running.stop()).await?.err();
         self.unfinished_share_group().map_or(Ok(()), |why| Err(Some(why)))?;
         self.offline = Some(self.drain_all().await?);
@@ -224,6 +224,7 @@ impl Runner {
     /// Counts only new records as progress, and returns the end offset of each partition's committed log.
     pub(super) fn begin_progress_check(&self) -> SortedMap<TopicPartition, Offset> {
         self.cluster.shared().borrow_mut().liveness.begin();
+        self.begin_share_progress_check();
         self.cluster.ledger().committed.iter().map(|(tp, committed)| (*tp, committed.log.end())).collect()
     }
 

@@ -1,6 +1,6 @@
 //! The liveness of share groups: after the faults they get new records, and in the end their lag is zero.
 
-use super::Runner;
+use super::{Runner, ending::PROGRESS_TIMEOUT_NS, now_ns};
 use protocol::{
     ids::TopicPartition,
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
@@ -11,8 +11,18 @@ use scenario::Workload;
 const IDLE_NS_MAX: u64 = 20_000_000_000;
 
 impl Runner {
-    /// Describes a share group that has received no new record from a topic that `is_written`. One that is slow or
-    /// keeps crashing may have a long backlog, and is left to [`Self::unfinished_share_group`].
+    /// Counts only later deliveries as progress.
+    pub(super) fn begin_share_progress_check(&self) {
+        let shared = self.cluster.shared();
+        let traces = &mut shared.borrow_mut().causes.share_groups;
+        for load in self.scenario.share_workloads() {
+            traces.entry(load.group().into()).or_default().begin_progress_check(now_ns());
+        }
+    }
+
+    /// Describes a share group that has received no new record from a partition of a topic that `is_written`, unless it
+    /// is still working off that partition's backlog after half of [`PROGRESS_TIMEOUT_NS`]. One that is slow or keeps
+    /// crashing may spend all the time on one poll, and is left to [`Self::unfinished_share_group`].
     pub(super) fn stalled_share_group(&self, is_written: &dyn Fn(&str) -> bool) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
@@ -24,7 +34,11 @@ impl Runner {
         let checked = self.scenario.share_workloads().filter(|load| is_written(&load.topic) && is_quick(load));
         checked.filter(|load| self.must_serve(load)).find_map(|load| {
             let group = load.group();
-            let tp = self.partitions(&load.topic).into_iter().find(|tp| !shared.liveness.has_processed(&group, *tp))?;
+            let trace = shared.causes.share_groups.get(group.as_str());
+            let tp = self.partitions(&load.topic).into_iter().find(|tp| {
+                !shared.liveness.has_processed(&group, *tp)
+                    && trace.is_none_or(|trace| trace.worked_for(*tp) < PROGRESS_TIMEOUT_NS / 2)
+            })?;
             Some(format!("share group {group} has received no new record from {}-{}", load.topic, tp.partition))
         })
     }
