@@ -1,9 +1,9 @@
 //! Pure. A leader archives a record of a group with a usable dead-letter topic only once that topic has its letter for
 //! good (KIP-1191): the final read finds it, unless the topic has lost or removed records.
 
-use crate::event::{ShareAction, ShareClientEvent};
+use crate::event::{ClientEvent, RecordTag, ShareAction, ShareClientEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
-use crate::ledger::{Exemption, each_offset};
+use crate::ledger::each_offset;
 use broker_event::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent};
 use collections::SortedMap;
 use metadata::config::{
@@ -19,7 +19,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "dead_letters_are_kept",
     description: "188: a record that a share group has given up is in its dead-letter topic",
     holds_after_quorum_restore: false,
-    ..Invariant::stateful::<DeadLettersAreKept>(&[EventKind::Share, EventKind::Member])
+    ..Invariant::stateful::<DeadLettersAreKept>(&[EventKind::Share, EventKind::Member, EventKind::Client])
 };
 
 /// A `max.message.bytes` that admits the headers of any dead letter of a run.
@@ -29,7 +29,7 @@ const LETTER_BYTES_MAX: u64 = 1_024;
 struct DeadLettersAreKept {
     /// The dead-letter topic of each archived record whose letter the final read has not found yet.
     unread: SortedMap<(SharePartitionKey, Offset), TopicId>,
-    /// Whether the members have begun to stop. The final read may precede later letters.
+    /// Whether the final read has begun to write the records at which it stops. Later letters may follow those.
     is_ending: bool,
 }
 
@@ -46,7 +46,7 @@ fn may_lack_letters(ledger: &Ledger, topic_id: TopicId) -> bool {
     topic.partitions().map(|(partition, _)| TopicPartition { topic_id, partition }).any(|tp| {
         ledger.deleted_below(tp) > Offset::ZERO
             || ledger.cleaned(tp).is_some_and(|cleaned| cleaned.has_removals())
-            || !ledger.is_durable(tp) && ledger.exempt(Exemption::ExceededTolerance)
+            || !ledger.is_durable(tp) && ledger.excuses_offsets_from(tp, Offset::ZERO)
     })
 }
 
@@ -62,15 +62,14 @@ impl Check for DeadLettersAreKept {
                     self.unread.extend(each_offset(batches).map(|(offset, _)| ((key.clone(), offset), topic)));
                 }
             }
-            AnyEvent::ShareClient(ShareClientEvent { group, action, .. }) => match action {
-                ShareAction::Finished { .. } => self.is_ending = true,
-                ShareAction::DeadLetterRead(name, offset, _) => {
+            AnyEvent::Client(ClientEvent::SendInvoked { tag, .. }) => {
+                self.is_ending |= tag.writer == RecordTag::DRAIN_WRITER;
+            }
+            AnyEvent::ShareClient(ShareClientEvent { group, action: ShareAction::DeadLetterRead(name, offset, _), .. }) => {
                     if let Some(tp) = ledger.resolve_name(name) {
                         self.unread.remove(&(SharePartitionKey { group_id: group.to_string(), tp }, *offset));
                     }
                 }
-                _ => {}
-            },
             _ => {}
         }
         Ok(())
