@@ -2,7 +2,10 @@
 
 use crate::{Scenario, error::unknown, properties::PropertyOwner, selector::parse_partition};
 use client::PartitionName;
-use metadata::{config::dynamic, image::METADATA_VERSION};
+use metadata::{
+    config::{cordon, dynamic},
+    image::METADATA_VERSION,
+};
 use protocol::ids::{BrokerId, Offset};
 use std::fmt;
 
@@ -153,7 +156,9 @@ impl Scenario {
             AdminOperation::SetBroker(id, configs) => {
                 id.iter().try_for_each(check_broker)?;
                 dynamic::validate(&configs.iter().cloned().collect()).map_err(|error| error.to_string())?;
-                configs.iter().try_for_each(|(name, value)| PropertyOwner::Server.check_used(name, value))?;
+                // Unlike a properties file, a step that cordons one broker names the disks of this run.
+                let mut others = configs.iter().filter(|(name, _)| id.is_none() || name != cordon::KEY);
+                others.try_for_each(|(name, value)| PropertyOwner::Server.check_used(name, value))?;
                 match configs.iter().find(|(name, _)| STATIC_IN_A_RUN.iter().any(|start| name.starts_with(start))) {
                     Some((name, _)) => {
                         Err(format!("a run cannot check a change of {name}: set it for a topic instead"))

@@ -9,6 +9,7 @@ use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, l
 use crate::ledger::{AnswerSource, SECOND};
 use client::connection::RequestStage;
 use metadata::{
+    config::cordon,
     image::{Image, PartitionImage},
     record::ConfigResource,
 };
@@ -43,7 +44,8 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         api::UPDATE_FEATURES => features,
         api::UNREGISTER_BROKER => registration,
         api::DELETE_RECORDS => return check_deadline(ledger, exchange).and_then(|()| check_deletion(ledger, exchange)),
-        api::ALTER_REPLICA_LOG_DIRS | api::DESCRIBE_LOG_DIRS => return check_deadline(ledger, exchange),
+        api::ALTER_REPLICA_LOG_DIRS => replica_move,
+        api::DESCRIBE_LOG_DIRS => return check_deadline(ledger, exchange),
         _ => return Ok(()),
     };
     // A deposed controller may answer from old metadata if it has nothing to write.
@@ -134,7 +136,7 @@ fn topic(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> 
         E::InvalidPartitions => name.starts_with("__") || found.is_some_and(|topic| topic.partition_count() >= count),
         E::InvalidReplicationFactor => {
             let replicas = replicas.or_else(|| found?.partitions().map(|(_, state)| state.replicas.len()).max())?;
-            image.brokers().filter(|(_, broker)| broker.is_active()).count() < replicas
+            image.brokers().filter(|(_, broker)| broker.is_active() && !broker.is_cordoned()).count() < replicas
         }
         _ => return None,
     })
@@ -151,10 +153,24 @@ fn reassignment(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option
             has(&|state| state.isr.iter().all(|id| state.adding_replicas.contains(id)))
         }
         (E::InvalidReplicaAssignment, false) => {
-            target.iter().enumerate().any(|(at, id)| image.broker(*id).is_none() || target[..at].contains(id))
+            let is_unusable = |id: BrokerId| image.broker(id).is_none_or(|broker| broker.is_cordoned());
+            target.iter().enumerate().any(|(at, id)| is_unusable(*id) || target[..at].contains(id))
         }
         (E::InvalidReplicationFactor, _) => exchange.request().number("allow_replication_factor_change") == 0,
         (E::NoReassignmentInProgress, false) => false,
+        _ => return None,
+    })
+}
+
+/// A cordoned log directory receives no replica (KIP-1066).
+fn replica_move(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool> {
+    let cordoned = image.configs.get(&ConfigResource::Broker(Some(exchange.broker)), cordon::KEY);
+    let is_cordoned = |target: &Struct| cordoned.is_some_and(|value| cordon::includes(value, target.text("path")));
+    let mut targets = exchange.request().structs("dirs");
+    Some(match entry.error() {
+        E::None => !targets.all(is_cordoned),
+        E::InvalidReplicaAssignment => targets.any(is_cordoned),
+        E::InvalidReplicationFactor => false,
         _ => return None,
     })
 }
@@ -175,6 +191,11 @@ fn configs(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool
     let (kind, name) = (entry.fields.number("resource_type"), entry.fields.text("resource_name"));
     let mut resources = exchange.request().structs("resources");
     let sent = resources.find(|sent| (sent.number("resource_type"), sent.text("resource_name")) == (kind, name))?;
+    if entry.error() == E::InvalidRequest {
+        // A scenario validates all other values, but only the broker knows the paths of its log directories.
+        let names_paths = |it: &Struct| it.text("name") == cordon::KEY && !["", "*"].contains(&it.text("value"));
+        return Some(sent.structs("configs").any(names_paths));
+    }
     // The numbers are those of Kafka's `ConfigResource.Type` and `AlterConfigOp.OpType`.
     let resource = match kind {
         2 => ConfigResource::Topic(name.into()),

@@ -65,11 +65,15 @@ impl Check for DeadLettersAreKept {
             AnyEvent::Client(ClientEvent::SendInvoked { tag, .. }) => {
                 self.is_ending |= tag.writer == RecordTag::DRAIN_WRITER;
             }
-            AnyEvent::ShareClient(ShareClientEvent { group, action: ShareAction::DeadLetterRead(name, offset, _), .. }) => {
-                    if let Some(tp) = ledger.resolve_name(name) {
-                        self.unread.remove(&(SharePartitionKey { group_id: group.to_string(), tp }, *offset));
-                    }
+            AnyEvent::ShareClient(ShareClientEvent {
+                group,
+                action: ShareAction::DeadLetterRead(name, offset, _),
+                ..
+            }) => {
+                if let Some(tp) = ledger.resolve_name(name) {
+                    self.unread.remove(&(SharePartitionKey { group_id: group.to_string(), tp }, *offset));
                 }
+            }
             _ => {}
         }
         Ok(())

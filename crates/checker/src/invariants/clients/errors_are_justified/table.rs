@@ -224,7 +224,12 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     (&[E::InvalidPartitions], &[AnswerOf(&[api::CREATE_PARTITIONS])]),
     (
         &[E::InvalidReplicationFactor, E::InvalidReplicaAssignment],
-        &[AnswerOf(&[api::CREATE_TOPICS, api::CREATE_PARTITIONS, api::ALTER_PARTITION_REASSIGNMENTS])],
+        &[AnswerOf(&[
+            api::CREATE_TOPICS,
+            api::CREATE_PARTITIONS,
+            api::ALTER_PARTITION_REASSIGNMENTS,
+            api::ALTER_REPLICA_LOG_DIRS,
+        ])],
     ),
     (&[E::NoReassignmentInProgress], &[AnswerOf(&[api::ALTER_PARTITION_REASSIGNMENTS])]),
     (
@@ -236,7 +241,10 @@ const CAUSES: &[(&[E], &[Cause])] = &[
     (&[E::InvalidUpdateVersion], &[AnswerOf(&[api::UPDATE_FEATURES])]),
     (&[E::BrokerIdNotRegistered], &[AnswerOf(&[api::UNREGISTER_BROKER])]),
     // A new leader knows nothing of the records that its predecessor has lent.
-    (&[E::InvalidRequest], &[AnswerOf(&[api::UNREGISTER_BROKER, api::SHARE_ACKNOWLEDGE])]),
+    (
+        &[E::InvalidRequest],
+        &[AnswerOf(&[api::UNREGISTER_BROKER, api::SHARE_ACKNOWLEDGE, api::INCREMENTAL_ALTER_CONFIGS])],
+    ),
     (&[E::LogDirNotFound], &[AnswerOf(&[api::ALTER_REPLICA_LOG_DIRS])]),
     (&[E::ResourceNotFound], &[AnswerOf(&[api::ALTER_USER_SCRAM_CREDENTIALS, api::DESCRIBE_USER_SCRAM_CREDENTIALS])]),
 ];
