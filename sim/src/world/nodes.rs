@@ -75,7 +75,7 @@ fn security_properties(is_secured: bool) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Returns a node's server properties, without its id, roles, addresses and directories.
+/// Returns a node's server properties, without its roles, addresses and directories.
 ///
 /// # Errors
 /// A value is invalid for its key.
@@ -85,6 +85,8 @@ pub fn server_properties(cluster: &ClusterSpec, id: i32) -> Result<Properties, N
     for (name, value) in security.chain(cluster.properties_of(id)) {
         properties.set(&name, &value, PropertyOrigin::File)?;
     }
+    // The checker needs the id too, to find the dynamic configs of this broker.
+    properties.set("node.id", &id.to_string(), PropertyOrigin::File)?;
     Ok(properties)
 }
 
@@ -129,7 +131,6 @@ pub fn node_config(
         set("controller.quorum.voters", &addresses.map(|(id, it)| format!("{id}@{it}")).collect::<Vec<_>>().join(","))?;
     }
     set("controller.quorum.auto.join.enable", &setup.auto_join.to_string())?;
-    set("node.id", &id.to_string())?;
     set("process.roles", &roles.join(","))?;
     set("listeners", &listeners.join(","))?;
     set("controller.listener.names", "CONTROLLER")?;
