@@ -37,7 +37,7 @@ use runtime::{
     sync::{Lock, LockRank, Semaphore},
     task,
 };
-use shares::sessions::{ConnectionId, SessionUpdate, ShareSessionCache, ShareSessionKey};
+use shares::sessions::{ConnectionId, INITIAL_EPOCH, SessionUpdate, ShareSessionCache, ShareSessionKey};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},
@@ -104,6 +104,12 @@ impl SharePartitionManager {
             Err(id) => id,
         };
         let added = sessions.update(key, ConnectionId(id), update)?;
+        if update.epoch == INITIAL_EPOCH || !added.is_empty() {
+            while let Some(displaced) = sessions.displaced_by(key) {
+                self.metrics.evicted_sessions.add(1);
+                self.end_session(&mut sessions, &displaced);
+            }
+        }
         for partition in added.into_iter().filter_map(|tp| self.get(&key.group_id, tp)) {
             partition.admit(&key.member_id);
         }
@@ -131,7 +137,7 @@ impl SharePartitionManager {
         if id != 0 {
             let mut sessions = self.sessions.lock();
             for key in sessions.opened_by(ConnectionId(id)) {
-                self.metrics.disconnected_sessions.add(1);
+                self.metrics.evicted_sessions.add(1);
                 self.end_session(&mut sessions, &key);
             }
         }

@@ -13,7 +13,7 @@ const ACKNOWLEDGE_TYPES: [&str; 5] = ["Gap", "Accept", "Release", "Reject", "Ren
 #[derive(Default)]
 pub(super) struct DeliveryMetrics {
     pub loads: Counter,
-    pub disconnected_sessions: Counter,
+    pub evicted_sessions: Counter,
     acknowledged: [Counter; ACKNOWLEDGE_TYPES.len()],
     delivered: Counter,
     redelivered: Counter,
@@ -64,8 +64,8 @@ impl SharePartitionManager {
         for (name, help, counter) in [
             (
                 "kafka_server_sharesessioncache_sharesessionevictions_total",
-                "Share sessions that ended with their connection",
-                &metrics.disconnected_sessions,
+                "Share sessions that ended with their connection, or exceeded its limits",
+                &metrics.evicted_sessions,
             ),
             (
                 "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total",

@@ -240,6 +240,21 @@ fn waiting_fetch_of_a_closed_connection_uses_up_no_delivery() {
 }
 
 #[test]
+fn session_that_its_connection_displaces_releases_its_records() {
+    run(10, || async {
+        let (_cluster, admin, id) = start(0).await;
+        let mut first = Member::new(&admin, "a", id).await;
+        assert_eq!(first.fetch(9).await, [(0, 5, 1)]);
+        for member in 0..16 {
+            let request = share_fetch_request(&member.to_string(), id).with_max_records(0);
+            assert_eq!(error_codes(&first.connection.call_at(2, &request).await.unwrap()), []);
+        }
+        assert_eq!(first.acknowledge(0, &[Accept]).await, [ErrorCode::ShareSessionNotFound]);
+        assert_eq!(Member::new(&admin, "b", id).await.fetch(9).await, [(0, 5, 2)]);
+    });
+}
+
+#[test]
 fn load_of_the_empty_group_id_ends_on_every_broker() {
     run(9, || async {
         let (_cluster, admin, _) = start(0).await;

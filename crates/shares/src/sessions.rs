@@ -3,6 +3,9 @@
 //!
 //! A ShareFetch with epoch 0 opens a session, each later request has the next epoch, and epoch -1 closes it. So does
 //! the end of the connection that opened it. A new session replaces the member's old one, and inherits its locks.
+//!
+//! Kafka expects one session on a connection, but lets it open any number. Here a connection with too many loses those
+//! that it has used least recently. Refusing the new one would stop a client that has changed its member id often.
 
 use collections::{SortedMap, SortedSet};
 use instrumentation::reachable;
@@ -13,8 +16,10 @@ use std::sync::Arc;
 pub const INITIAL_EPOCH: i32 = 0;
 /// The share session epoch that closes a session.
 pub const FINAL_EPOCH: i32 = -1;
-/// The most partitions in one session, which is as many as a request can name. They need not exist.
-const SESSION_PARTITIONS_MAX: usize = 100_000;
+/// The most sessions of one connection.
+const CONNECTION_SESSIONS_MAX: usize = 16;
+/// The most partitions in the sessions of one connection, which is as many as a request can name. They need not exist.
+const CONNECTION_PARTITIONS_MAX: usize = 100_000;
 /// The most partitions in all sessions.
 const PARTITIONS_MAX: usize = 2_000_000;
 
@@ -49,21 +54,24 @@ struct ShareSession {
     partitions: SortedSet<TopicPartition>,
     /// The number of fetches so far.
     fetches: usize,
+    /// The number of its latest request among all [`ShareSessionCache::requests`].
+    last_request: u64,
 }
 
-/// The open share sessions. None is evicted to make room for another.
+/// The open share sessions. None is evicted to make room for that of another connection.
 #[derive(Debug)]
 pub struct ShareSessionCache {
     sessions: SortedMap<ShareSessionKey, ShareSession>,
     sessions_max: usize,
     partition_count: usize,
+    requests: u64,
 }
 
 #[instrumentation::mutate]
 impl ShareSessionCache {
     /// Creates a cache for `group.share.max.share.sessions` sessions.
     pub fn new(sessions_max: usize) -> Self {
-        Self { sessions: SortedMap::new(), sessions_max, partition_count: 0 }
+        Self { sessions: SortedMap::new(), sessions_max, partition_count: 0, requests: 0 }
     }
 
     /// Returns the number of sessions, and of the partitions in them.
@@ -82,6 +90,7 @@ impl ShareSessionCache {
         connection: ConnectionId,
         SessionUpdate { epoch, added, forgotten }: SessionUpdate<'_>,
     ) -> Result<Vec<TopicPartition>, ErrorCode> {
+        self.requests += 1;
         if epoch == INITIAL_EPOCH {
             return self.open(key, connection, added).map(|()| added.to_vec());
         }
@@ -94,7 +103,7 @@ impl ShareSessionCache {
         }
         let new: Vec<_> = added.iter().filter(|tp| !session.partitions.contains(tp)).copied().collect();
         let before = session.partitions.len();
-        if before + new.len() > SESSION_PARTITIONS_MAX || self.partition_count + new.len() > PARTITIONS_MAX {
+        if before + new.len() > CONNECTION_PARTITIONS_MAX || self.partition_count + new.len() > PARTITIONS_MAX {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
         session.partitions.extend(new.iter().copied());
@@ -103,6 +112,7 @@ impl ShareSessionCache {
         }
         self.partition_count = self.partition_count - before + session.partitions.len();
         session.next_epoch = epoch.checked_add(1).unwrap_or(1);
+        session.last_request = self.requests;
         Ok(new)
     }
 
@@ -119,14 +129,21 @@ impl ShareSessionCache {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
         self.partition_count = partition_count;
-        if self
-            .sessions
-            .insert(key.clone(), ShareSession { connection, next_epoch: 1, partitions, fetches: 0 })
-            .is_some()
-        {
+        let session = ShareSession { connection, next_epoch: 1, partitions, fetches: 0, last_request: self.requests };
+        if self.sessions.insert(key.clone(), session).is_some() {
             reachable!("a member replaced its share session");
         }
         Ok(())
+    }
+
+    /// Returns another session to close, if the connection that opened this one is above its limits.
+    pub fn displaced_by(&self, key: &ShareSessionKey) -> Option<ShareSessionKey> {
+        let keys = self.opened_by(self.connection(key)?);
+        let partition_count: usize = keys.iter().map(|key| self.sessions[key].partitions.len()).sum();
+        if keys.len() <= CONNECTION_SESSIONS_MAX && partition_count <= CONNECTION_PARTITIONS_MAX {
+            return None;
+        }
+        keys.into_iter().filter(|other| other != key).min_by_key(|other| self.sessions[other].last_request)
     }
 
     /// Returns the partitions for the session's next fetch. Each is the first in turn, so that none starves.
@@ -205,9 +222,29 @@ mod tests {
     }
 
     #[test]
+    fn connection_above_its_limits_loses_its_own_least_recently_used_session() {
+        let (mut cache, second) = (ShareSessionCache::new(100), ConnectionId(2));
+        let many: Vec<_> = (0..CONNECTION_PARTITIONS_MAX as i32).map(tp).collect();
+        cache.update(&key("large"), second, adding(0, &many)).unwrap();
+        for member in 0..CONNECTION_SESSIONS_MAX {
+            cache.update(&key(&member.to_string()), FIRST, adding(0, &[])).unwrap();
+        }
+        cache.update(&key("0"), FIRST, adding(1, &[])).unwrap();
+        assert_eq!(cache.displaced_by(&key("0")), None);
+        cache.update(&key("new"), FIRST, adding(0, &[])).unwrap();
+        assert_eq!(cache.displaced_by(&key("new")), Some(key("1")));
+
+        cache.update(&key("small"), second, adding(0, &[])).unwrap();
+        assert_eq!(cache.displaced_by(&key("small")), None);
+        // The partitions count for the connection that opened the session, whichever adds them.
+        cache.update(&key("small"), FIRST, adding(1, &[tp(0)])).unwrap();
+        assert_eq!(cache.displaced_by(&key("small")), Some(key("large")));
+    }
+
+    #[test]
     fn cache_limits_sessions_and_partitions() {
         let (mut cache, full) = (ShareSessionCache::new(1), Err(ErrorCode::ShareSessionLimitReached));
-        let many: Vec<_> = (0..SESSION_PARTITIONS_MAX as i32).map(tp).collect();
+        let many: Vec<_> = (0..CONNECTION_PARTITIONS_MAX as i32).map(tp).collect();
         cache.update(&key("a"), FIRST, adding(0, &many)).unwrap();
         assert_eq!(cache.update(&key("b"), FIRST, adding(0, &[])), full);
         assert_eq!(cache.update(&key("a"), FIRST, adding(1, &[tp(-1)])), full);
