@@ -45,6 +45,11 @@ pub(super) trait AdminApiHandler {
     ) -> AdminResults<Self::Output>;
 }
 
+/// Returns the results of a response that does not name its group, because its request can have only one.
+pub(super) fn only_result<T>(groups: &[&str], result: Result<T, ClientError>) -> AdminResults<T> {
+    groups.first().map(|group| ((*group).to_owned(), result)).into_iter().collect()
+}
+
 /// The groups of each coordinator, and the groups whose lookup failed.
 type CoordinatorLookup = (SortedMap<BrokerId, Vec<String>>, Vec<(String, ClientError)>);
 

@@ -13,7 +13,7 @@ pub use offsets::PartitionResults;
 pub use share_offsets::SharePartitionOffset;
 
 use super::call::Destination;
-use super::coordinators::{AdminApiHandler, is_coordinator_error};
+use super::coordinators::{AdminApiHandler, is_coordinator_error, only_result};
 use super::{Admin, AdminResults, back_off};
 use crate::ClientError;
 use crate::wire::text;
@@ -123,6 +123,11 @@ fn may_have_other_type(result: &Result<GroupDescription, ClientError>) -> bool {
 
 fn ids(groups: &[&str]) -> Vec<GroupId> {
     groups.iter().map(|group| GroupId(text(group))).collect()
+}
+
+/// Returns the group of a request that can have only one.
+fn only_id(groups: &[&str]) -> GroupId {
+    GroupId(text(groups.first().copied().unwrap_or_default()))
 }
 
 struct DescribeConsumerGroupsHandler;

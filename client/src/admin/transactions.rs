@@ -4,7 +4,7 @@
 //! partition to its leader.
 
 use super::call::Destination;
-use super::coordinators::AdminApiHandler;
+use super::coordinators::{AdminApiHandler, only_result};
 use super::{Admin, AdminResults, LeaderResults, TopicDescription, back_off, metadata_request};
 use crate::ClientError;
 use crate::PartitionName;
@@ -310,6 +310,6 @@ impl AdminApiHandler for FenceProducersHandler {
         let producer =
             ProducerIdAndEpoch { id: response.producer_id.into(), epoch: ProducerEpoch(response.producer_epoch) };
         let result = ClientError::check(response.error_code, None).map(|()| producer);
-        ids.iter().map(|id| ((*id).to_owned(), result.clone())).collect()
+        only_result(ids, result)
     }
 }

@@ -207,6 +207,22 @@ pub struct MemberDescription {
     pub is_upgraded: Option<bool>,
 }
 
+impl MemberDescription {
+    /// Returns a member with only the fields that every type of group reports.
+    fn new(member_id: &str, client_id: &str, client_host: &str) -> Self {
+        Self {
+            member_id: MemberId::from(member_id),
+            instance_id: None,
+            client_id: client_id.to_owned(),
+            client_host: client_host.to_owned(),
+            assignment: SortedSet::new(),
+            target_assignment: None,
+            member_epoch: None,
+            is_upgraded: None,
+        }
+    }
+}
+
 impl GroupDescription {
     /// Converts a group from a DescribeGroups response. Before version 6, a nonexistent group is reported as `Dead`.
     pub(super) fn from_classic(
@@ -220,18 +236,13 @@ impl GroupDescription {
         }
         let is_consumer_group = group.protocol_type.as_str() == PROTOCOL_TYPE;
         let members = group.members.iter().map(|member| MemberDescription {
-            member_id: MemberId::from(member.member_id.as_str()),
             instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
-            client_id: member.client_id.to_string(),
-            client_host: member.client_host.to_string(),
             // The assignment is opaque to the coordinator, so it may be malformed: report it as empty.
             assignment: match is_consumer_group {
                 true => decode_assignment(&member.member_assignment).unwrap_or_default(),
                 false => SortedSet::new(),
             },
-            target_assignment: None,
-            member_epoch: None,
-            is_upgraded: None,
+            ..MemberDescription::new(&member.member_id, &member.client_id, &member.client_host)
         });
         Ok(Self {
             group_type: GroupType::Classic,
@@ -251,10 +262,7 @@ impl GroupDescription {
     ) -> Result<Self, ClientError> {
         ClientError::check(group.error_code, group.error_message.as_deref())?;
         let members = group.members.iter().map(|member| MemberDescription {
-            member_id: MemberId::from(member.member_id.as_str()),
             instance_id: member.instance_id.as_ref().map(ToString::to_string),
-            client_id: member.client_id.to_string(),
-            client_host: member.client_host.to_string(),
             assignment: partitions(&member.assignment),
             target_assignment: Some(partitions(&member.target_assignment)),
             member_epoch: Some(DescribedMemberEpoch(member.member_epoch)),
@@ -263,6 +271,7 @@ impl GroupDescription {
                 1 => Some(true),
                 _ => None,
             },
+            ..MemberDescription::new(&member.member_id, &member.client_id, &member.client_host)
         });
         Ok(Self {
             group_type: GroupType::Consumer,
@@ -282,16 +291,11 @@ impl GroupDescription {
     ) -> Result<Self, ClientError> {
         ClientError::check(group.error_code, group.error_message.as_deref())?;
         let members = group.members.iter().map(|member| MemberDescription {
-            member_id: MemberId::from(member.member_id.as_str()),
-            instance_id: None,
-            client_id: member.client_id.to_string(),
-            client_host: member.client_host.to_string(),
             assignment: (member.assignment.topic_partitions.iter())
                 .flat_map(|topic| names(topic.topic_name.as_str(), &topic.partitions))
                 .collect(),
-            target_assignment: None,
             member_epoch: Some(DescribedMemberEpoch(member.member_epoch)),
-            is_upgraded: None,
+            ..MemberDescription::new(&member.member_id, &member.client_id, &member.client_host)
         });
         Ok(Self {
             group_type: GroupType::Share,

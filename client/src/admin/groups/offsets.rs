@@ -1,6 +1,6 @@
 //! Lists, alters and deletes the committed offsets of consumer groups.
 
-use super::{AdminApiHandler, AdminResults, is_coordinator_error};
+use super::{AdminApiHandler, AdminResults, is_coordinator_error, only_id, only_result};
 use crate::ClientError;
 use crate::PartitionName;
 use crate::admin::Admin;
@@ -167,7 +167,7 @@ impl AdminApiHandler for AlterGroupOffsetsHandler<'_> {
 
     fn build_request(&self, groups: &[&str], _version: i16) -> OffsetCommitRequest {
         OffsetCommitRequest::default()
-            .with_group_id(GroupId(text(groups.first().copied().unwrap_or_default())))
+            .with_group_id(only_id(groups))
             .with_generation_id_or_member_epoch(NO_GENERATION)
             .with_topics(commit_topics(self.offsets))
     }
@@ -183,7 +183,7 @@ impl AdminApiHandler for AlterGroupOffsetsHandler<'_> {
             topic.partitions.iter().map(move |one| (name(one.partition_index), one.error_code))
         });
         let result = partition_results(codes);
-        groups.iter().map(|group| ((*group).to_owned(), result.clone())).collect()
+        only_result(groups, result)
     }
 }
 
@@ -204,9 +204,7 @@ impl AdminApiHandler for DeleteGroupOffsetsHandler<'_> {
         let topics = by_topic(partitions, |name, entries| {
             OffsetDeleteRequestTopic::default().with_name(name).with_partitions(entries)
         });
-        OffsetDeleteRequest::default()
-            .with_group_id(GroupId(text(groups.first().copied().unwrap_or_default())))
-            .with_topics(topics)
+        OffsetDeleteRequest::default().with_group_id(only_id(groups)).with_topics(topics)
     }
 
     fn handle_response(
@@ -222,7 +220,7 @@ impl AdminApiHandler for DeleteGroupOffsetsHandler<'_> {
                 topic.partitions.iter().map(move |one| (name(one.partition_index), one.error_code))
             })),
         };
-        groups.iter().map(|group| ((*group).to_owned(), result.clone())).collect()
+        only_result(groups, result)
     }
 }
 

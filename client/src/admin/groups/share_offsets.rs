@@ -1,6 +1,6 @@
 //! Lists, alters and deletes the start offsets of share groups (KIP-932).
 
-use super::{AdminApiHandler, AdminResults, PartitionResults, offsets::partition_results};
+use super::{AdminApiHandler, AdminResults, PartitionResults, offsets::partition_results, only_id, only_result};
 use crate::wire::{by_topic, text};
 use crate::{Admin, ClientError, PartitionName};
 use collections::{SortedMap, SortedSet};
@@ -128,9 +128,7 @@ impl AdminApiHandler for AlterHandler<'_> {
         let topics = by_topic(partitions, |name, entries| {
             AlterShareGroupOffsetsRequestTopic::default().with_topic_name(name).with_partitions(entries)
         });
-        AlterShareGroupOffsetsRequest::default()
-            .with_group_id(GroupId(text(groups.first().copied().unwrap_or_default())))
-            .with_topics(topics)
+        AlterShareGroupOffsetsRequest::default().with_group_id(only_id(groups)).with_topics(topics)
     }
 
     fn handle_response(
@@ -145,7 +143,7 @@ impl AdminApiHandler for AlterHandler<'_> {
         });
         let checked = ClientError::check(response.error_code, response.error_message.as_deref());
         let result = checked.and_then(|()| partition_results(codes));
-        groups.iter().map(|group| ((*group).to_owned(), result.clone())).collect()
+        only_result(groups, result)
     }
 }
 
@@ -161,7 +159,7 @@ impl AdminApiHandler for DeleteHandler<'_> {
     fn build_request(&self, groups: &[&str], _version: i16) -> Self::Request {
         let topic = |name: &String| DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name));
         DeleteShareGroupOffsetsRequest::default()
-            .with_group_id(GroupId(text(groups.first().copied().unwrap_or_default())))
+            .with_group_id(only_id(groups))
             .with_topics(self.topics.iter().map(topic).collect())
     }
 
@@ -176,6 +174,6 @@ impl AdminApiHandler for DeleteHandler<'_> {
         });
         let checked = ClientError::check(response.error_code, response.error_message.as_deref());
         let result = checked.map(|()| topics.collect::<AdminResults<()>>());
-        groups.iter().map(|group| ((*group).to_owned(), result.clone())).collect()
+        only_result(groups, result)
     }
 }

@@ -4,16 +4,14 @@
 //! does with `--partition`.
 
 mod formatter;
+mod printer;
 pub mod share;
 
 use super::{
-    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, all_properties, client_properties,
+    BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, ZOOKEEPER, client_properties,
     options::{OptionSpec, ToolOptions},
 };
-use crate::{
-    committer::OffsetCommitter,
-    output::{BROKEN_PIPE, CliError, stdout_error},
-};
+use crate::{committer::OffsetCommitter, output::CliError};
 use client::{
     PartitionName,
     cluster::Cluster,
@@ -22,17 +20,10 @@ use client::{
         OffsetResetStrategy,
     },
 };
-use formatter::MessageFormatter;
+use printer::RecordPrinter;
 use protocol::ids::{Offset, PartitionIndex};
-use runtime::{
-    task::{block_on_real, termination_requested},
-    time,
-};
-use std::{
-    io::{self, BufWriter, Write},
-    process::ExitCode,
-    time::Duration,
-};
+use runtime::task::{block_on_real, termination_requested};
+use std::{process::ExitCode, time::Duration};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-console-consumer",
@@ -106,7 +97,7 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 /// The timeout for leaving the group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The consumer's configuration: the partitions to read, the start position and the exit conditions.
+/// The consumer's configuration: the partitions to read and the start position.
 struct ConsumerConfig {
     client: ToolClientConfig,
     consumer: ConsumerOptions,
@@ -121,9 +112,6 @@ struct ConsumerConfig {
     start: StartPosition,
     /// `auto.offset.reset`, if it is set to `earliest`. It also applies when `--offset` is out of range.
     offset_reset: Option<OffsetResetStrategy>,
-    messages_max: u64,
-    idle_timeout: Option<Duration>,
-    formatter: MessageFormatter,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,9 +133,6 @@ impl ConsumerConfig {
             auto_commit: true,
             start: start_position(options)?,
             offset_reset: None,
-            messages_max: limit(options, "--max-messages")?.unwrap_or(u64::MAX),
-            idle_timeout: limit(options, "--timeout-ms")?.map(Duration::from_millis),
-            formatter: formatter(options)?,
         };
         for (key, value) in client_properties(options)? {
             config.set(&key, &value)?;
@@ -221,11 +206,6 @@ fn set_group_id(group_id: &mut Option<String>, group: &str) -> Result<(), CliErr
     }
 }
 
-/// Returns the value of an option for which a negative number means no limit.
-fn limit(options: &ToolOptions, option: &'static str) -> Result<Option<u64>, CliError> {
-    Ok(options.number::<i64>(option)?.and_then(|limit| limit.try_into().ok()))
-}
-
 fn start_position(options: &ToolOptions) -> Result<StartPosition, CliError> {
     let from_beginning = options.has("--from-beginning");
     match options.get("--offset") {
@@ -243,46 +223,23 @@ fn start_position(options: &ToolOptions) -> Result<StartPosition, CliError> {
     }
 }
 
-fn formatter(options: &ToolOptions) -> Result<MessageFormatter, CliError> {
-    let mut formatter = MessageFormatter::default();
-    for (key, value) in all_properties(options, "--formatter-config", "--formatter-property")? {
-        formatter.set(&key, &value)?;
-    }
-    for (option, key) in [("--key-deserializer", "key.deserializer"), ("--value-deserializer", "value.deserializer")] {
-        if let Some(class) = options.get(option) {
-            formatter.set(key, class)?;
-        }
-    }
-    Ok(formatter)
-}
-
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let config = ConsumerConfig::new(options)?;
+    let (config, mut printer) = (ConsumerConfig::new(options)?, RecordPrinter::new(options)?);
     block_on_real(async {
-        let mut consumed = 0;
         let cluster = Cluster::new(config.client.cluster.clone());
         let result = match &config.group {
-            Some(group) => read_in_group(&config, group, cluster, &mut consumed).await,
-            None => read_partitions(&config, cluster, &mut consumed).await,
+            Some(group) => read_in_group(&config, group, cluster, &mut printer).await,
+            None => read_partitions(&config, cluster, &mut printer).await,
         };
-        finish(consumed, result)
+        printer.finish(result)
     })
-}
-
-fn finish(consumed: u64, result: Result<(), CliError>) -> Result<ExitCode, CliError> {
-    eprintln!("Processed a total of {consumed} messages");
-    match result {
-        // A reader that closes the pipe is not an error.
-        Err(failure) if failure.code != BROKEN_PIPE => Err(failure),
-        _ => Ok(ExitCode::SUCCESS),
-    }
 }
 
 async fn read_in_group(
     config: &ConsumerConfig,
     group: &str,
     cluster: Cluster,
-    consumed: &mut u64,
+    printer: &mut RecordPrinter,
 ) -> Result<(), CliError> {
     cluster.topic(&config.topic, METADATA_TIMEOUT).await?;
     let protocol = match config.uses_consumer_protocol {
@@ -292,12 +249,16 @@ async fn read_in_group(
     let group = GroupOptions { protocol, auto_commit_interval: None, ..GroupOptions::new(group) };
     let consumer = Consumer::new(cluster, ConsumerOptions { group: Some(group), ..config.consumer.clone() });
     consumer.subscribe([&*config.topic])?;
-    let result = print_all(config, &consumer, consumed).await;
+    let result = print_all(config, &consumer, printer).await;
     consumer.close(CLOSE_TIMEOUT).await;
     result
 }
 
-async fn read_partitions(config: &ConsumerConfig, cluster: Cluster, consumed: &mut u64) -> Result<(), CliError> {
+async fn read_partitions(
+    config: &ConsumerConfig,
+    cluster: Cluster,
+    printer: &mut RecordPrinter,
+) -> Result<(), CliError> {
     let topic = cluster.topic(&config.topic, METADATA_TIMEOUT).await?;
     let indexes = match config.partition {
         Some(partition) => partition..partition + 1,
@@ -317,35 +278,23 @@ async fn read_partitions(config: &ConsumerConfig, cluster: Cluster, consumed: &m
             (StartPosition::Earliest, _) => consumer.seek_to_beginning(partition),
         };
     }
-    print_all(config, &consumer, consumed).await
+    print_all(config, &consumer, printer).await
 }
 
 /// Prints records until a termination signal arrives, `--max-messages` is reached, or `--timeout-ms` passes without a
 /// record.
-async fn print_all(config: &ConsumerConfig, consumer: &Consumer, consumed: &mut u64) -> Result<(), CliError> {
-    let mut out = BufWriter::new(io::stdout().lock());
+async fn print_all(config: &ConsumerConfig, consumer: &Consumer, printer: &mut RecordPrinter) -> Result<(), CliError> {
     let mut interrupted = std::pin::pin!(termination_requested());
-    let mut last_record_at = time::now();
     let mut committer = OffsetCommitter::default();
-    while *consumed < config.messages_max {
+    while let Some(wanted) = printer.wanted() {
         let records = runtime::select! {
             _ = &mut interrupted => return Ok(()),
             records = consumer.poll(POLL_TIMEOUT) => records?,
         };
-        let (printed, unprinted) =
-            records.split_at((config.messages_max - *consumed).min(records.len() as u64) as usize);
-        for record in printed {
-            config.formatter.write(record, None, &mut out).map_err(stdout_error)?;
-            *consumed += 1;
-        }
-        out.flush().map_err(stdout_error)?;
+        let (printed, unprinted) = records.split_at(wanted.min(records.len() as u64) as usize);
+        printer.print(printed.iter().map(|record| (record, None)))?;
         if config.group.is_some() && config.auto_commit {
             committer.commit(consumer, printed, unprinted).await;
-        }
-        if !records.is_empty() {
-            last_record_at = time::now();
-        } else if config.idle_timeout.is_some_and(|max| last_record_at.elapsed() >= max) {
-            return Ok(());
         }
     }
     Ok(())
@@ -355,10 +304,13 @@ async fn print_all(config: &ConsumerConfig, consumer: &Consumer, consumed: &mut 
 mod tests {
     use super::*;
 
-    fn parse_config(line: &str) -> Result<ConsumerConfig, String> {
+    fn parse(line: &str) -> ToolOptions {
         let line = format!("--bootstrap-server a:1 --topic t {line}");
-        let options = ToolOptions::parse(OPTIONS, line.split_whitespace().map(String::from)).expect("valid");
-        ConsumerConfig::new(&options).map_err(|failure| failure.message)
+        ToolOptions::parse(OPTIONS, line.split_whitespace().map(String::from)).expect("valid")
+    }
+
+    fn parse_config(line: &str) -> Result<ConsumerConfig, String> {
+        ConsumerConfig::new(&parse(line)).map_err(|failure| failure.message)
     }
 
     #[test]
@@ -406,10 +358,8 @@ mod tests {
         assert!(parse_config("--group g --consumer-property group.protocol=raft").is_err());
         assert!(parse_config("--group g --consumer-property enable.auto.commit=perhaps").is_err());
         assert!(parse_config("--isolation-level some").is_err());
-        assert!(parse_config("--property print.everything=true").is_err());
-        assert_eq!(
-            parse_config("--timeout-ms -1 --max-messages -1").expect("negative values disable the limits").messages_max,
-            u64::MAX
-        );
+        assert!(RecordPrinter::new(&parse("--property print.everything=true")).is_err());
+        let unlimited = RecordPrinter::new(&parse("--timeout-ms -1 --max-messages -1"));
+        assert!(unlimited.is_ok_and(|printer| !printer.is_limited()));
     }
 }

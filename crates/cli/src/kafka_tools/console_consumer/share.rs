@@ -2,7 +2,7 @@
 
 use super::{
     CLOSE_TIMEOUT, COMMAND_PROPERTY, FORMATTER, FORMATTER_CONFIG, FORMATTER_PROPERTY, KEY_DESERIALIZER, MAX_MESSAGES,
-    METADATA_TIMEOUT, SYSTEST_EVENTS, TIMEOUT_MS, TOPIC, VALUE_DESERIALIZER, finish, formatter, limit, set_group_id,
+    METADATA_TIMEOUT, SYSTEST_EVENTS, TIMEOUT_MS, TOPIC, VALUE_DESERIALIZER, printer::RecordPrinter, set_group_id,
 };
 use crate::{
     client_config::milliseconds,
@@ -10,19 +10,12 @@ use crate::{
         BOOTSTRAP, COMMAND_CONFIG, Tool, ToolClientConfig, client_properties,
         options::{OptionSpec, ToolOptions},
     },
-    output::{CliError, stdout_error},
+    output::CliError,
     share_reader::ShareReader,
 };
 use client::{AcknowledgeType, AcquireMode, Cluster, ShareConsumerOptions};
-use runtime::{
-    task::{block_on_real, termination_requested},
-    time,
-};
-use std::{
-    io::{self, BufWriter, Write},
-    process::ExitCode,
-    time::Duration,
-};
+use runtime::task::{block_on_real, termination_requested};
+use std::process::ExitCode;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-console-share-consumer",
@@ -83,35 +76,23 @@ fn configure(options: &ToolOptions, is_limited: bool) -> Result<(ToolClientConfi
 }
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let (topic, formatter) = (options.required("--topic")?, formatter(options)?);
+    let (topic, mut printer) = (options.required("--topic")?, RecordPrinter::new(options)?);
     let kind = match (options.has("--reject"), options.has("--release")) {
         (true, true) => return Err(CliError::new("At most one of --reject and --release may be specified.")),
         (true, false) => AcknowledgeType::Reject,
         (false, true) => AcknowledgeType::Release,
         (false, false) => AcknowledgeType::Accept,
     };
-    let messages_max = limit(options, "--max-messages")?.unwrap_or(u64::MAX);
-    let idle_timeout = limit(options, "--timeout-ms")?.map(Duration::from_millis);
-    let (client, share) = configure(options, messages_max < u64::MAX)?;
+    let (client, share) = configure(options, printer.is_limited())?;
     block_on_real(async {
         let cluster = Cluster::new(client.cluster);
-        let (reader, mut consumed) = (ShareReader::new(cluster.clone(), share, topic, kind), 0);
+        let reader = ShareReader::new(cluster.clone(), share, topic, kind);
         let work = async {
             cluster.topic(topic, METADATA_TIMEOUT).await?;
-            let (mut out, mut last_record_at) = (BufWriter::new(io::stdout().lock()), time::now());
-            while consumed < messages_max {
-                let records = reader.poll(messages_max - consumed).await?;
-                for delivery in &records {
-                    formatter.write(&delivery.record, Some(delivery.delivery_count), &mut out).map_err(stdout_error)?;
-                    consumed += 1;
-                }
-                out.flush().map_err(stdout_error)?;
+            while let Some(wanted) = printer.wanted() {
+                let records = reader.poll(wanted).await?;
+                printer.print(records.iter().map(|delivery| (&delivery.record, Some(delivery.delivery_count))))?;
                 reader.acknowledge(&records).await?;
-                if !records.is_empty() {
-                    last_record_at = time::now();
-                } else if idle_timeout.is_some_and(|max| last_record_at.elapsed() >= max) {
-                    break;
-                }
             }
             Ok::<(), CliError>(())
         };
@@ -120,6 +101,6 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
             result = work => result,
         };
         reader.close(CLOSE_TIMEOUT).await;
-        finish(consumed, result)
+        printer.finish(result)
     })
 }
