@@ -6,6 +6,7 @@
 //! down, that they stay down, and the command that brings them back.
 
 pub mod damage;
+mod internal_topics;
 pub mod leaderless;
 mod local;
 mod probe;
@@ -18,7 +19,6 @@ pub use problems::{Problem, Severity, connection_problem};
 use client::{
     BrokerId, ClientError, ErrorCode, PartitionIndex,
     admin::{Admin, AdminResults, ConfigResource, PartitionDescription, TopicDescription},
-    cluster::{Cluster, ClusterOptions},
 };
 use collections::SortedMap;
 use damage::DamageSurvey;
@@ -91,6 +91,8 @@ pub struct ClusterHealth {
     pub topics: SortedMap<String, TopicDescription>,
     /// Whether a topic of the scope is known not to exist.
     pub is_topic_missing: bool,
+    /// The result of [`Self::find_uncreatable_topics`], if the scope is everything.
+    pub uncreatable_topics: Vec<String>,
     /// The nodes, if the cluster is a local one.
     pub local: Option<LocalNodes>,
     origin: AddressOrigin,
@@ -111,6 +113,7 @@ impl ClusterHealth {
             quorum: QuorumState::Unknown,
             topics: SortedMap::new(),
             is_topic_missing: false,
+            uncreatable_topics: Vec::new(),
             local,
             origin: AddressOrigin::CommandLine,
             min_isr: SortedMap::new(),
@@ -152,10 +155,16 @@ impl ClusterHealth {
         let Some(source) = self.source().filter(|_| self.brokers.values().any(|probe| probe.result.is_ok())) else {
             return;
         };
-        let options = ClusterOptions { bootstrap: vec![source.address.clone()], ..plan.options.clone() };
-        let admin = Admin::new(Cluster::new(options), plan.options.connection.request_timeout);
+        let admin = plan.admin(&source.address);
         let described = Box::pin(self.describe(&admin, scope, placement)).await;
         self.topics_error = self.topics_error.take().or(described.err());
+        if *scope == SurveyScope::Everything && self.topics_error.is_none() {
+            let found = Box::pin(self.find_uncreatable_topics(plan)).await;
+            match found {
+                Ok(messages) => self.uncreatable_topics = messages,
+                Err(error) => self.topics_error = Some(error),
+            }
+        }
         Box::pin(self.survey_damage(plan, scope)).await;
     }
 

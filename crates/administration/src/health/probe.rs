@@ -3,6 +3,7 @@
 use super::{LocalNodes, NodeState};
 use client::{
     BrokerId, ClientError, Connection, ErrorCode,
+    admin::Admin,
     cluster::{BrokerAddress, Cluster, ClusterOptions},
 };
 use collections::SortedMap;
@@ -112,6 +113,12 @@ impl ProbePlan {
             asks_quorum: false,
             connections: Arc::new(Lock::new(LockRank::HealthConnections, SortedMap::new())),
         }
+    }
+
+    /// Returns an admin client with the plan's timeout, and with connections of its own.
+    pub(super) fn admin(&self, bootstrap: &str) -> Admin {
+        let options = ClusterOptions { bootstrap: vec![bootstrap.to_owned()], ..self.options.clone() };
+        Admin::new(Cluster::new(options), self.options.connection.request_timeout)
     }
 
     /// Sends one request to an address, on the open connection or a new one. Does not retry.

@@ -37,6 +37,7 @@ struct Sampler {
     responsive: Vec<String>,
     /// What the brokers reported with the last sizes.
     damage: DamageSurvey,
+    uncreatable_topics: Vec<String>,
     /// The number of samples since the last requested refresh.
     round: u64,
 }
@@ -49,6 +50,7 @@ pub(super) async fn run(mut pacer: Pacer) {
         brokers,
         responsive: Vec::new(),
         damage: DamageSurvey::default(),
+        uncreatable_topics: Vec::new(),
         round: 0,
     };
     loop {
@@ -87,6 +89,12 @@ impl Sampler {
                 Box::pin(self.describe_logs(&mut after)).await;
             }
             sum_up(&mut after, &mut health);
+            if self.round.is_multiple_of(CONFIGS_EVERY)
+                && let Ok(found) = Box::pin(health.find_uncreatable_topics(&self.brokers)).await
+            {
+                self.uncreatable_topics = found;
+            }
+            health.uncreatable_topics.clone_from(&self.uncreatable_topics);
         }
         health.damage = std::mem::take(&mut self.damage);
         after.problems = health.problems();

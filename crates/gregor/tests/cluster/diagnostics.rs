@@ -220,6 +220,15 @@ fn commands_point_out_mistyped_names_and_wrong_ports() {
 }
 
 #[test]
+fn doctor_names_internal_topic_that_needs_more_brokers() {
+    let nodes = TestCluster::start("internal", 1);
+    let run = |line: &str| finish(&mut command(&nodes.folder, line));
+    run("cluster stop").prints(0, "");
+    run("cluster start --override share.coordinator.state.topic.replication.factor=3").prints(0, "");
+    run("doctor").prints(1, "unavailable: share groups cannot work, because __share_group_state needs 3 replicas");
+}
+
+#[test]
 fn commands_print_numbers_seek_send_headers_and_clean_up() {
     let nodes = TestCluster::start("options", 1);
     let run = |line: &str| finish(&mut command(&nodes.folder, line));
