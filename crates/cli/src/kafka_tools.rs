@@ -1,7 +1,7 @@
 //! Compatibility with Kafka's command-line tools: invoked under the name of one of Kafka's scripts, `gregor` behaves as
 //! that tool.
 //!
-//! `gregor install-tools` creates the links. Options and output match the tools of Apache Kafka 4.3. An option that
+//! `gregor install-tools` creates the links. Options and output match the tools of Apache Kafka 4.4. An option that
 //! gregor does not support is rejected with one line that names the alternative.
 
 mod acls;

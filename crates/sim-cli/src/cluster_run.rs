@@ -35,7 +35,7 @@ use supervisor::{ClusterPlan, EventPrinter, KafkaInstallation, PortChoice, Secur
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor cluster run isr/leader-power-loss\n  gregor cluster run my.toml\n  gregor \
-         cluster run my.toml --kafka kafka_2.13-4.3.1\n\nThe nodes use a temporary directory instead of --dir. It is \
+         cluster run my.toml --kafka kafka_2.13-4.4.0\n\nThe nodes use a temporary directory instead of --dir. It is \
          removed at the end, unless the run fails.\nDisk and clock faults, and those of gregor's own clients, are \
          available only in the simulator: use gregor sim run."
 )]
