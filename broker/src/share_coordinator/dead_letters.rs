@@ -79,6 +79,7 @@ struct PendingLetters<'a> {
 impl PendingLetters<'_> {
     /// Builds a batch of the first letters, and returns it with their number. An offset whose record is deleted has a
     /// letter with only the headers. A compacted topic refuses a letter without a key, so there it gets a unique one.
+    /// It also gets an empty value for none, because the cleaner would remove a tombstone.
     fn batch(&self, source_topic: &str, is_compacted: bool) -> (Bytes, i64) {
         let message = match self.cause {
             DeadLetterCause::Rejected => "Offset rejected by client.",
@@ -98,6 +99,7 @@ impl PendingLetters<'_> {
             let headers = headers.map(|(key, value)| RecordHeader { key: key.to_owned(), value: Some(value.into()) });
             let [key, value] = self.originals.get(&offset).cloned().unwrap_or_default();
             let key = key.or_else(|| is_compacted.then(|| Bytes::from(format!("{}:{offset}", self.key))));
+            let value = value.or_else(|| is_compacted.then(Bytes::new));
             batch.push(wall_now(), key.as_deref(), value.as_deref(), &headers);
             count += 1;
         }

@@ -2,14 +2,17 @@
 
 use crate::{
     authorization::error_codes,
-    support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, list_offset, produce, run, text},
+    support::{
+        Cluster, batch, connect_to_leader, create_topic, eventually, fetch_request, leader, list_offset, produce, run,
+        text,
+    },
 };
 use client::Connection;
 use protocol::{
     error_code::ErrorCode,
     ids::TopicId,
     messages::*,
-    record_batch::batches,
+    record_batch::{batches, records},
     share::AcknowledgeType::{self, Accept, Reject, Release, Renew},
 };
 use runtime::time;
@@ -200,6 +203,10 @@ fn dead_letters_are_split_or_lose_their_copy_when_their_topic_refuses_them() {
         assert_eq!(member.acknowledge(0, &[Reject; 7]).await, []);
         let letters = connect_to_leader(&admin, "dlq.orders").await;
         eventually("seven dead letters", async || list_offset(&letters, "dlq.orders", -1, 7).await == (0, 7)).await;
+        let mut fetched = letters.call_at(12, &fetch_request("dlq.orders", TopicId::ZERO, 6, 1, 100)).await.unwrap();
+        let last = fetched.responses.remove(0).partitions.remove(0).records.unwrap();
+        let last = records(&last, 1 << 20).unwrap().pop().unwrap();
+        assert_eq!(last.value.map(|value| value.len()), Some(0), "a letter without its copy is no tombstone");
     });
 }
 
