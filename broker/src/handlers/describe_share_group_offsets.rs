@@ -27,7 +27,7 @@ use protocol::{
         },
         topic_name,
     },
-    share::SharePartitionKey,
+    share::{SharePartitionKey, StateEpoch},
 };
 use requests::authorizer::{AclOperation, Resource};
 use runtime::time::{self, Instant};
@@ -124,6 +124,10 @@ async fn read(
     deadline: Instant,
 ) -> Result<PartitionResult, ErrorCode> {
     let state = services.share_persister.read_summary(key, deadline).await?;
+    // The group has initialized the partition, with an epoch above 0. Its leader cannot know that.
+    if state.state_epoch == StateEpoch(0) {
+        tracing::warn!(%key, "share partition has no stored state and delivers nothing; reset the group's offsets");
+    }
     let mut result = without_offset(None).with_leader_epoch(state.leader_epoch.0);
     let Some(start) = state.start_offset else { return Ok(result) };
     if version >= LAG_SINCE && state.delivery_complete_count >= 0 {
