@@ -65,6 +65,8 @@ pub struct MemberSession {
     pub last_join: Option<(BrokerId, u64)>,
     /// When it sent the first JoinGroup that no successful SyncGroup has followed.
     pub unsynced_since: Option<u64>,
+    /// Whether a SyncGroup has ever succeeded. Until then, a classic member may be only in its coordinator's memory.
+    pub has_synced: bool,
     /// The last assignment that a ConsumerGroupHeartbeat response has told it.
     pub assignment: Option<TopicPartitions>,
     /// Whether it has ever given up on a heartbeat, which the coordinator may handle at any later time.
@@ -186,7 +188,7 @@ impl MemberSession {
             self.last_join = Some((exchange.broker, exchange.sent_at));
             self.unsynced_since.get_or_insert(exchange.sent_at);
         } else if is_delayed && exchange.response().is_some_and(|response| response.number("error_code") == 0) {
-            self.unsynced_since = None;
+            (self.unsynced_since, self.has_synced) = (None, true);
         }
         match exchange.response() {
             None => {

@@ -75,8 +75,8 @@ mod tests {
     use crate::{
         event::ClusterEvent,
         invariants::fixture::{
-            Fixture, assignment, consumer_join, elected, in_sync, init_producer_id, list_groups, list_offsets,
-            producer, transaction, unknown_member,
+            Fixture, assignment, classic_heartbeat, classic_join, classic_sync, consumer_join, elected, in_sync,
+            init_producer_id, list_groups, list_offsets, producer, transaction, unknown_member,
         },
     };
     use broker_event::ReplicaEvent;
@@ -140,6 +140,20 @@ mod tests {
         };
         assert_eq!(verdict(TransactionState::PrepareAbort), Ok(()));
         assert!(verdict(TransactionState::CompleteAbort).is_err());
+    }
+
+    #[test]
+    fn check_allows_unknown_member_when_only_deposed_coordinator_has_known_it() {
+        let joined =
+            |broker| Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC).wait(5).exchange(broker, classic_join());
+        let verdict = |mut fixture: Fixture, broker| {
+            fixture.ledger.sessions.groups.get_mut("readers").unwrap().timeout_min = Some(60 * crate::ledger::SECOND);
+            let confirmed = fixture.exchange(broker, classic_heartbeat(ErrorCode::None));
+            confirmed.exchange(1, classic_heartbeat(ErrorCode::UnknownMemberId)).verdict
+        };
+        assert_eq!(verdict(joined(2), 2), Ok(()));
+        assert!(verdict(joined(2).exchange(2, classic_sync("a")), 2).is_err(), "the member is in the log");
+        assert!(verdict(joined(1), 1).is_err(), "the coordinator has not changed");
     }
 
     #[test]

@@ -326,13 +326,15 @@ impl<'a> ErrorResponse<'a> {
         let is_rejoining = member.joining_until >= self.exchange.sent_at
             && self.exchange.generation() != Some(0)
             && self.assignments(group, id).any(|current| current.is_none());
+        let may_be_unlogged = member.last_join.is_some() && !member.has_synced;
         member.has_left
             || is_rejoining
             || member.is_static
             || member.has_abandoned_join && ledger.now >= member.appeared_at + timeout
             || member.unsynced_since.is_some_and(|at| ledger.now >= at + timeout)
             || member.confirmed_at.is_none_or(|at| ledger.now >= at + timeout || leads_since >= at)
-            || member.confirmed_by != Some(self.exchange.broker) && ledger.now >= leads_since.saturating_add(timeout)
+            || member.confirmed_by != Some(self.exchange.broker)
+                && (may_be_unlogged || ledger.now >= leads_since.saturating_add(timeout))
             || last.is_some_and(|current| !current.pending_revocation.is_empty())
     }
 
