@@ -60,6 +60,8 @@ fn changed(broker: BrokerId, change: DiskChange) -> RoutedEvent {
 #[derive(Default)]
 pub struct LogLocations {
     logs: SortedMap<(BrokerId, TopicPartition), Locations>,
+    /// The log directory of each log in a broker's backup. After a restore, the broker may start without it.
+    backups: SortedMap<BrokerId, Vec<(TopicPartition, Option<String>)>>,
     /// The brokers that are loading their logs.
     loading: SortedSet<BrokerId>,
 }
@@ -149,9 +151,16 @@ impl LogLocations {
                     (log.is_open, log.is_frozen, log.held_back) = (false, false, Vec::new());
                 }
             }
-            ClusterEvent::DiskReplaced { broker }
-            | ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored } => {
+            ClusterEvent::DiskReplaced { broker } => self.logs.retain(|(id, _), _| id.0 != *broker),
+            ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsBackedUp } => {
+                let backup = self.of(BrokerId(*broker)).map(|(tp, log)| (tp, log.current.clone())).collect();
+                self.backups.insert(BrokerId(*broker), backup);
+            }
+            ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored } => {
                 self.logs.retain(|(id, _), _| id.0 != *broker);
+                for (tp, current) in self.backups.remove(&BrokerId(*broker)).unwrap_or_default() {
+                    self.logs.insert((BrokerId(*broker), tp), Locations { current, ..Locations::default() });
+                }
             }
             ClusterEvent::DiskChanged { broker, change: DiskChange::DirectoryLost(partitions) } => {
                 self.forget(BrokerId(*broker), partitions);
@@ -181,6 +190,17 @@ mod tests {
     fn opened(end: i64) -> LogEvent {
         let (log_start_offset, log_end_offset) = (Offset::ZERO, Offset(end));
         LogEvent::Opened { partition: orders(), log_start_offset, log_end_offset, truncated_bytes: 0 }
+    }
+
+    #[test]
+    fn restored_log_is_left_behind_when_broker_starts_without_its_directory() {
+        let mut locations = LogLocations::default();
+        locations.route(BROKER, ("old".into(), false), &opened(4));
+        for change in [DiskChange::PartitionsBackedUp, DiskChange::PartitionsRestored] {
+            locations.observe(BROKER, AnyEvent::Simulator(&ClusterEvent::DiskChanged { broker: 1, change }));
+            let created = locations.route(BROKER, ("new".into(), false), &opened(0));
+            assert_eq!(created[0], changed(BROKER, DiskChange::LogLeftBehind(orders())));
+        }
     }
 
     #[test]

@@ -53,6 +53,9 @@ struct CommittedCopiesSurvive {
     /// Replicas that an unclean election did not wait for, and that have not rejoined the ISR since: their disk had
     /// failed, an operator had unregistered their broker, or the configuration waits for no replica.
     passed_over: SortedSet<(BrokerId, TopicPartition)>,
+    /// The batches that a partition had lost, and a replica lacked, when its disk was restored. The election could not
+    /// know that the backup has them.
+    lost_before_restore: SortedMap<(BrokerId, TopicPartition), Vec<Batch>>,
 }
 
 /// Returns whether a replica has an intact copy of a committed batch.
@@ -118,7 +121,9 @@ impl CommittedCopiesSurvive {
         let lost = committed_batches(ledger, (broker, tp), deleted, from).find(is_missing);
         let Some(lost) = lost else { return Ok(()) };
         let is_quarantined = self.quarantined.get(&(broker, tp)).is_some_and(|from| *from <= lost.base_offset);
-        if is_quarantined && self.passed_over.contains(&(broker, tp)) && ledger.exempt(Exemption::QuarantinedCopy) {
+        let was_out_of_reach = self.passed_over.contains(&(broker, tp))
+            || self.lost_before_restore.get(&(broker, tp)).is_some_and(|batches| batches.contains(&lost));
+        if is_quarantined && was_out_of_reach && ledger.exempt(Exemption::QuarantinedCopy) {
             return Ok(());
         }
         let cause = match self.losses.get(&(leader, tp)) {
@@ -221,7 +226,12 @@ impl Check for CommittedCopiesSurvive {
                 Ok(())
             }
             AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::PartitionsRestored }) => {
-                self.record_loss(ledger, BrokerId(*broker), Loss::Restore);
+                let broker = BrokerId(*broker);
+                self.record_loss(ledger, broker, Loss::Restore);
+                for (tp, _) in ledger.image.partitions() {
+                    let lacked = ledger.unrequested_loss(tp).iter().filter(|it| !has_batch(ledger, broker, tp, it));
+                    self.lost_before_restore.entry((broker, tp)).or_default().extend(lacked);
+                }
                 Ok(())
             }
             AnyEvent::Simulator(ClusterEvent::DiskChanged { broker, change: DiskChange::DirectoryLost(lost) }) => {
