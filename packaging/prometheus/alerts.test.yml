@@ -131,6 +131,16 @@ tests:
           - { labels: '{alertname="GregorCertificateExpiring",instance="a"}', value: 1 }
           - { labels: '{alertname="GregorFileDescriptorsLow",instance="a"}', value: 1 }
 
+  - name: a log directory has quarantined data
+    interval: 1m
+    input_series:
+      - { series: 'gregor_log_strays{instance="a"}', values: 2x30 }
+      - { series: 'gregor_log_strays{instance="b"}', values: 0x30 }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="GregorDataQuarantined",instance="a"}', value: 1 }
+
   - name: a repair is blocked or does not end, but one that waits for a restart is no alert
     interval: 1m
     input_series:

@@ -114,6 +114,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A log of {{ $labels.topic }} on {{ $labels.instance }} has needed a repair for an hour."
+      - alert: GregorDataQuarantined
+        expr: gregor_log_strays > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has quarantined records, possibly their only copy. Run `gregor doctor`."
       - alert: GregorSlowFsync
         expr: |
           histogram_quantile(0.99,

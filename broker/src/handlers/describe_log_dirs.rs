@@ -90,6 +90,7 @@ async fn describe(
         DescribeLogDirsTopic::default().with_name(topic_name(&name)).with_partitions(partitions)
     };
     let result = result.with_is_cordoned(directory.cordoned).with_topics(topics.into_iter().map(topic).collect());
+    let result = if directory.strays > 0 { protocol::internal::with_strays(result) } else { result };
     let disk = directory.disk;
     let queried = disk.clone();
     let space = runtime::select! {

@@ -46,14 +46,6 @@ impl MoveSource {
     }
 }
 
-/// What has become of a log that its copy has replaced.
-pub enum RetiredLog {
-    /// It has this `-delete` name.
-    Deleted(String),
-    /// It is quarantined, because an operator has given up its damaged records.
-    Stray,
-}
-
 /// A guard that blocks appends and truncations until it is dropped.
 pub struct FreezeGuard(Arc<Partition>);
 
@@ -184,13 +176,14 @@ impl Partition {
         Ok(old)
     }
 
-    /// Like [`Self::replace_log`], for a closed copy in the same log directory. Returns `None` if nothing was replaced.
+    /// Like [`Self::replace_log`], for a closed copy in the same log directory. Returns the new name of the old log and
+    /// whether it is quarantined, or `None` if nothing was replaced.
     pub async fn replace_log_in_place(
         &self,
         copy: &Log,
         origin: &MoveSource,
         _guard: &FreezeGuard,
-    ) -> Option<RetiredLog> {
+    ) -> Option<(String, bool)> {
         loop {
             let running = {
                 let mut replica = self.replica.lock();
@@ -206,7 +199,7 @@ impl Partition {
         }
     }
 
-    fn exchange_directories(&self, replica: &mut LockGuard<'_, Replica>, copy: &Log) -> Option<RetiredLog> {
+    fn exchange_directories(&self, replica: &mut LockGuard<'_, Replica>, copy: &Log) -> Option<(String, bool)> {
         let (name, is_kept) = (self.directory_name(), replica.move_source()?.is_kept);
         let retired =
             if is_kept { directory::stray_name(&name) } else { directory::deleted_name(&name, runtime::rand::uuid()) };
@@ -216,7 +209,7 @@ impl Partition {
             .inspect_err(|error| self.fail(replica, error))
             .ok()?;
         self.on_log_replaced(replica);
-        Some(if is_kept { RetiredLog::Stray } else { RetiredLog::Deleted(retired) })
+        Some((retired, is_kept))
     }
 
     fn on_log_replaced(&self, replica: &mut LockGuard<'_, Replica>) {

@@ -6,7 +6,9 @@ use super::{Partition, Replica};
 use crate::event::{DirectoryAction, ReplicaEvent};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
-use protocol::internal::{CompactionState, DamageReport, LogDescription, RepairStatus, ReplicaReadResponse};
+use protocol::internal::{
+    CompactionState, DamageReport, LogCondition, LogDescription, RepairStatus, ReplicaReadResponse,
+};
 use runtime::disk::DiskWork;
 use runtime::{mutated, observe, reachable};
 use std::ops::Range;
@@ -34,7 +36,11 @@ impl Replica {
         LogDescription {
             offsets: self.log.log_start_offset()..self.log.log_end_offset(),
             damage: self.log.damage(),
-            needs_repair: self.repair.is_some(),
+            condition: match self.repair {
+                _ if self.log.is_read_only() => LogCondition::ReadOnly,
+                Some(_) => LogCondition::NeedsRepair,
+                None => LogCondition::Intact,
+            },
             epochs: self.log.epochs().iter().map(|entry| (entry.leader_epoch, entry.start_offset)).collect(),
             agreed_epoch: self.last_agreed_epoch(),
             compaction: self.log.compaction_state(),

@@ -50,7 +50,7 @@ impl ReplicaManager {
                 );
                 break None;
             }
-            match self.create_log(tp, &topic, &name).await {
+            match self.create_log(tp, &topic, &name, creation).await {
                 Ok(Some(created)) => break Some(created),
                 Ok(None) => time::sleep(NAME_POLL_INTERVAL).await,
                 Err(error) => {
@@ -203,12 +203,14 @@ impl ReplicaManager {
         !replicas.stopped && replicas.is_creating(tp, creation)
     }
 
-    /// Creates the log and returns it with its log directory index. Returns `None` while another log occupies the name.
+    /// Creates the log and returns it with its log directory index. Returns `None` if the caller must try again, for
+    /// example while another log occupies the name.
     async fn create_log(
         &self,
         tp: TopicPartition,
         topic: &Arc<str>,
         name: &str,
+        creation: u64,
     ) -> Result<Option<(Log, usize)>, LogError> {
         let image = self.context.image.get();
         let local = self.context.local;
@@ -225,6 +227,9 @@ impl ReplicaManager {
         // Check for an existing log that could not be opened or belongs to an earlier topic.
         let existing = self.find_log(name, |directory| is_new && Some(directory.id) != assigned).await;
         let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, state));
+        if existing.is_none() && !self.claim_directory(tp, &self.directories[dir_index], creation).await {
+            return Ok(None);
+        }
         let disk = &self.directories[dir_index].disk;
         let config = log_config(&self.topic_configs.get(&image, topic));
         let permit = self.directories[dir_index].creations.acquire().await;
@@ -268,6 +273,25 @@ impl ReplicaManager {
                 Err(error)
             }
         }
+    }
+
+    /// Reports `directory` for as long as the metadata assigns the replica to another online one. The controller would
+    /// otherwise miss the loss of the log, and elect an empty one. Returns `false` if the wait has become pointless.
+    async fn claim_directory(&self, tp: TopicPartition, directory: &LogDirectory, creation: u64) -> bool {
+        let is_assigned_elsewhere = || {
+            let (image, local) = (self.context.image.get(), self.context.local);
+            let online = image.partition(tp).filter(|state| image.is_online(state, local));
+            online.is_some_and(|state| ![DirectoryId::ZERO, directory.id].contains(&state.directory_of(local)))
+        };
+        while is_assigned_elsewhere() {
+            // The send fails only if the receiver has already stopped.
+            let _ = self.context.assignments.send(DirAssignment { partition: tp, directory: directory.id });
+            time::sleep(super::moving::POLL_INTERVAL).await;
+            if directory.has_failed() || !self.is_creation_current(tp, creation) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Returns the index of the online log directory that contains a log with this name.

@@ -347,8 +347,7 @@ async fn load_logs(
                 directory::remove(disk, &name)?;
                 interrupted.push((topic, partition, number));
             }
-            SubdirectoryKind::Stray => _ = opened.directory.strays.fetch_add(1, Ordering::Relaxed),
-            SubdirectoryKind::Other => {}
+            SubdirectoryKind::Stray | SubdirectoryKind::Other => {}
         }
     }
     let concurrency = usize::try_from(config.properties.int("num.recovery.threads.per.data.dir")).unwrap_or(1).max(1);
@@ -361,6 +360,9 @@ async fn load_logs(
             Err((name, cause)) => corrupt_logs.extend(mark_unopened(disk, &mut checkpoints, &name, &cause).await),
         }
     }
+    // Counted last, because log recovery adds some.
+    let strays = directory::list(disk)?.into_iter().filter(|(_, kind)| *kind == SubdirectoryKind::Stray);
+    opened.directory.strays.store(strays.count(), Ordering::Relaxed);
     if opened.clean {
         let local_logs = found.iter().filter(|partition| partition.directory() == number);
         corrupt_logs.extend(incomplete_logs(local_logs, &checkpoints.recovery_points));

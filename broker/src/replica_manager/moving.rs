@@ -22,17 +22,16 @@
 mod copying;
 mod plan;
 
-use super::ReplicaManager;
+use super::{ReplicaManager, removal::remove_directory};
 use crate::event::DirectoryAction;
 use crate::partition::Partition;
 use crate::partition::context::{DirAssignment, wall_now};
-use crate::partition::moving::{FreezeGuard, MoveSource, RetiredLog};
+use crate::partition::moving::{FreezeGuard, MoveSource};
 use copying::FutureLog;
 use metadata::image::Image;
 use plan::CopyPosition;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{DirectoryId, PartitionIndex, TopicPartition};
-use runtime::disk::DiskWork;
 use runtime::{rand, reachable, sometimes, task, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -40,7 +39,7 @@ use std::time::Duration;
 use storage::{AppendError, Log, LogError, RecoveryMode, directory};
 
 /// The poll interval while the throttle is exceeded or the metadata does not show the new directory yet.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An ongoing move of a replica to another log directory. Dropping it cancels the move.
 pub(super) struct ReplicaMove {
@@ -244,7 +243,7 @@ impl ReplicaManager {
                 Ok(()) => break,
                 Err(MoveError::Changed) => {
                     sometimes!(true, "a log changed while it was copied to another directory");
-                    self.discard(to, &name).await;
+                    remove_directory(&self.directories[to].disk, name).await;
                     time::sleep(POLL_INTERVAL).await;
                 }
                 // Keep the future log: it identifies the target directory after the next start.
@@ -257,7 +256,7 @@ impl ReplicaManager {
                     if error.is_target_disk_failure() {
                         self.fail_directory(to);
                     }
-                    self.discard(to, &name).await;
+                    remove_directory(&self.directories[to].disk, name).await;
                     break;
                 }
             }
@@ -310,6 +309,9 @@ impl ReplicaManager {
         copy.catch_up(true).await?;
         let mut copy = copy.log;
         copy.close()?.await?;
+        if origin.is_kept {
+            tracing::warn!(partition = %tp, topic = %partition.topic(), "quarantining damaged log as stray: it may have records that its copy lacks");
+        }
         match is_in_place {
             true => self.swap_in_place(partition, copy, origin, held).await,
             false => self.swap_in(partition, to, name, origin, held).await,
@@ -333,15 +335,16 @@ impl ReplicaManager {
             return Err(MoveError::TargetFailed);
         }
         drop(checkpoints);
-        let retired = partition.replace_log_in_place(&copy, origin, &held).await.ok_or(MoveError::Changed)?;
+        let (retired, is_kept) =
+            partition.replace_log_in_place(&copy, origin, &held).await.ok_or(MoveError::Changed)?;
         if let Err(error) = copy.disk().sync_directory("").await {
             partition.on_failure(&LogError::io("sync", copy.disk().root(), error));
             return Ok(());
         }
         drop(held);
-        match retired {
-            RetiredLog::Deleted(name) => self.remove_later(number, name, partition.file_delete_delay()),
-            RetiredLog::Stray => drop(self.directories[number].strays.fetch_add(1, Ordering::Relaxed)),
+        match is_kept {
+            true => drop(self.directories[number].strays.fetch_add(1, Ordering::Relaxed)),
+            false => self.remove_later(number, retired, partition.file_delete_delay()),
         }
         Ok(())
     }
@@ -387,15 +390,6 @@ impl ReplicaManager {
                 self.quarantine(to, &final_name);
                 Err(error.into())
             }
-        }
-    }
-
-    /// Deletes an unfinished future log.
-    async fn discard(&self, number: usize, name: &str) {
-        let (disk, name) = (self.directories[number].disk.clone(), name.to_owned());
-        let removed = disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &name)).await;
-        if !matches!(removed, Ok(Ok(()))) {
-            tracing::warn!(result = ?removed, "failed to delete unfinished future log");
         }
     }
 

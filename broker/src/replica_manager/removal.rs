@@ -8,7 +8,7 @@ use crate::event::ReplicaEvent;
 use crate::partition::Partition;
 use metadata::image::Image;
 use protocol::ids::{Offset, PartitionIndex, TopicPartition};
-use runtime::disk::DiskWork;
+use runtime::disk::{Disk, DiskWork};
 use runtime::{mutated, observe, reachable, task, time};
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -153,18 +153,21 @@ impl ReplicaManager {
     pub(super) fn remove_later(&self, number: usize, renamed: String, delay: Duration) {
         let disk = self.directories[number].disk.clone();
         task::spawn("log-deletion", async move {
-            let synced = disk.sync_directory("").await;
-            time::sleep(delay).await;
-            let removed =
-                disk.clone().blocking(DiskWork::Maintenance, move || directory::remove(&disk, &renamed)).await;
-            if !matches!((&synced, &removed), (Ok(()), Ok(Ok(())))) {
-                tracing::warn!(
-                    sync_result = ?synced,
-                    result = ?removed,
-                    "failed to remove the directory of a deleted log"
-                );
+            if let Err(error) = disk.sync_directory("").await {
+                tracing::warn!(%error, "failed to sync log directory: a power loss may restore a deleted log");
             }
+            time::sleep(delay).await;
+            remove_directory(&disk, renamed).await;
         });
+    }
+}
+
+/// Removes the directory of a deleted log or of an unfinished future log.
+pub(super) async fn remove_directory(disk: &Disk, name: String) {
+    let owned = disk.clone();
+    let removed = disk.blocking(DiskWork::Maintenance, move || directory::remove(&owned, &name)).await;
+    if !matches!(removed, Ok(Ok(()))) {
+        tracing::warn!(result = ?removed, "failed to remove the directory of a deleted log");
     }
 }
 

@@ -53,12 +53,13 @@ impl ReplicaManager {
         }
     }
 
-    /// Has the controller elect another leader, if a replica without known damage is electable.
+    /// Has the controller elect another leader, if a replica in a better condition is electable.
     fn offer_leadership(&self, partition: &Partition, peers: &Peers) {
         let image = self.context.image.get();
         let Some(state) = image.partition(partition.id()) else { return };
+        let Some(own) = partition.unless_stalled(|| partition.move_source()).flatten() else { return };
         let electable = if state.isr.len() > 1 { &state.isr } else { &state.elr };
-        if peers.logs.iter().any(|(broker, log)| electable.contains(broker) && !log.needs_repair) {
+        if peers.logs.iter().any(|(broker, log)| electable.contains(broker) && log.condition < own.log.condition) {
             partition.unless_stalled(|| partition.resign(state.leader_epoch));
             self.leader_lost.notify_one();
         }

@@ -33,8 +33,8 @@ pub use leader_term::{leader_term, quorum_id, with_leader_term, with_quorum_id};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
 pub use repair::{
-    DamageReport, LogDescription, RepairStatus, ReplicaReadRequest, ReplicaReadResponse, accepts_data_loss,
-    with_accepted_data_loss,
+    DamageReport, LogCondition, LogDescription, RepairStatus, ReplicaReadRequest, ReplicaReadResponse,
+    accepts_data_loss, has_strays, with_accepted_data_loss, with_strays,
 };
 pub use transactions::{
     marker_decision, marker_leader_epoch, verified_topic_id, with_decision, with_leader_epochs, with_verified_topic_id,

@@ -31,8 +31,7 @@ impl BatchReader {
         if left < HEADER_BYTES as u64 {
             return Ok(Err(format!("{left} bytes are too few for a batch header")));
         }
-        self.fill(position, HEADER_BYTES)?;
-        let header = BatchHeader::parse(&self.bytes[(position - self.at) as usize..]);
+        let header = BatchHeader::parse(self.bytes(position..position + HEADER_BYTES as u64)?);
         Ok(header.map_err(|error| error.to_string()).and_then(|header| match header.size() {
             size if size as u64 > left => Err(format!("a batch of {size} bytes is truncated after {left} bytes")),
             _ => Ok(header),
@@ -50,9 +49,7 @@ impl BatchReader {
         {
             return Ok(Err(reason.to_string()));
         }
-        self.fill(position, header.size())?;
-        let from = (position - self.at) as usize;
-        Ok(Ok((header, &self.bytes[from..from + header.size()])))
+        Ok(Ok((header, self.bytes(position..position + header.size() as u64)?)))
     }
 
     /// Returns a range of the file, which must be within its size.
@@ -61,11 +58,11 @@ impl BatchReader {
         Ok(&self.bytes[(positions.start - self.at) as usize..(positions.end - self.at) as usize])
     }
 
-    /// Returns whether a header can be parsed at `position`, without moving the buffer there.
-    pub fn has_header_at(&self, position: u64) -> io::Result<bool> {
+    /// Returns whether the file ends or a header can be parsed at `position`, without moving the buffer there.
+    pub fn is_boundary(&self, position: u64) -> io::Result<bool> {
         let mut bytes = [0; HEADER_BYTES];
         let read = self.file.read_at(&mut bytes, position)?;
-        Ok(BatchHeader::parse(&bytes[..read]).is_ok())
+        Ok(position == self.size || BatchHeader::parse(&bytes[..read]).is_ok())
     }
 
     /// Checks the CRC of the batch at `position` without loading all of it into memory.

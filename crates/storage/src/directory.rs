@@ -182,11 +182,8 @@ pub fn create_reserve(disk: &Disk) {
 /// # Errors
 /// On an I/O error.
 pub fn release_reserve(disk: &Disk) -> Result<bool, LogError> {
-    match disk.remove_file(RESERVE) {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(LogError::io("remove", RESERVE, error)),
-    }
+    let had_reserve = disk.exists(RESERVE);
+    remove_if_present(disk, RESERVE).map(|()| had_reserve)
 }
 
 /// The type of a subdirectory of a log directory, derived from its name.

@@ -140,7 +140,7 @@ impl Log {
     pub fn unavailable(directory: &str, partition: TopicPartition) -> Self {
         let (disk, file) = File::unavailable();
         let segment = Segment::with_file(stem(directory, Offset::ZERO), Offset::ZERO, (file, 0), WallMillis(0));
-        let log = recovery::empty(&disk, directory, partition, LogConfig::default(), segment);
+        let log = recovery::new_log(&disk, directory, partition, LogConfig::default(), vec![segment]);
         log.abandon();
         log
     }

@@ -38,11 +38,11 @@ use crate::{
 };
 use collections::SortedSet;
 use partition_metadata::PARTITION_METADATA;
-use protocol::ids::{Offset, TopicPartition, WallMillis};
+use protocol::ids::{Offset, ProducerId, TopicPartition, WallMillis};
 use protocol::internal::CompactionState;
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
 use std::{
-    io,
+    io, mem,
     sync::{Arc, atomic::AtomicU64},
 };
 
@@ -88,18 +88,18 @@ pub(crate) async fn create(
     }
     write_partition_metadata(disk, directory, partition).await?;
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
-    let log = empty(disk, directory, partition, config, segment);
+    let log = new_log(disk, directory, partition, config, vec![segment]);
     emit_opened(&log, 0);
     Ok(log)
 }
 
-/// Returns a log that consists of one empty segment.
-pub(crate) fn empty(
+/// Returns a log with these segments, and otherwise the state of an empty one.
+pub(crate) fn new_log(
     disk: &Disk,
     directory: &str,
     partition: TopicPartition,
     config: LogConfig,
-    segment: Segment,
+    segments: Vec<Segment>,
 ) -> Log {
     let epochs = LeaderEpochs::default();
     let durability = Durability::new(disk, directory, partition, Offset::ZERO, Offset::ZERO, &epochs);
@@ -108,7 +108,7 @@ pub(crate) fn empty(
         directory: directory.to_owned(),
         partition,
         config,
-        segments: vec![segment],
+        segments,
         log_start_offset: Offset::ZERO,
         epochs,
         producers: ProducerState::new(Offset::ZERO),
@@ -198,6 +198,7 @@ async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogEr
     match copy.write().await {
         // A node must start on a full disk.
         Err(error) if error.is_disk_full() => tracing::warn!(directory, %error, "no space to keep the torn tail"),
+        Ok(stray) if copy.size() > 0 => tracing::warn!(directory, stray, "quarantined the torn tail of the log"),
         kept => drop(kept?),
     }
     // The active segment is cut last, so that the next start comes to the same result after a crash.
@@ -248,6 +249,10 @@ struct LogLoader {
     is_clean: bool,
     /// See [`Log::may_hide_records`].
     hides_tail: bool,
+    /// See [`Log::is_read_only`].
+    is_read_only: bool,
+    /// The producers whose last scanned batch is in a transaction.
+    in_transaction: SortedSet<ProducerId>,
     /// Whether Kafka created the log, which records nowhere whether it has been compacted.
     is_from_kafka: bool,
     /// Whether offset gaps between batches are allowed.
@@ -298,6 +303,8 @@ impl LogLoader {
             lost_below: Offset::ZERO,
             is_clean: recovery == RecoveryMode::Clean,
             hides_tail: false,
+            is_read_only: false,
+            in_transaction: SortedSet::new(),
             is_from_kafka,
             gaps: config.compacts || is_from_kafka,
             markers: Vec::new(),
@@ -361,26 +368,14 @@ impl LogLoader {
             Marker::Compaction(state) => Some(*state),
             _ => None,
         });
-        let lacks_state = |segment: &Segment| {
-            let next = (segment.base_offset < active_base).then_some(segment.end_offset);
-            // Nothing that is derived depends on lost segments at the start, as it does not on deleted ones.
-            let is_lost_start = segment.base_offset == start && segment.size == 0 && next.is_some();
-            !segment.damage.is_empty() && !is_lost_start && !self.has_stored_state(segment, next)
-        };
         let log = Log {
-            disk: self.disk.clone(),
-            directory: self.directory.clone(),
-            partition: self.partition,
-            config: self.config.clone(),
             unconfirmed_batch: self.unconfirmed_batch(stored)?,
-            is_read_only: self.segments.iter().any(lacks_state),
+            is_read_only: self.is_read_only,
             hides_tail: self.hides_tail,
-            segments: std::mem::take(&mut self.segments),
             log_start_offset: start,
             epochs: self.epochs.clone(),
             producers: ProducerState::new(start),
             snapshots: self.snapshots.clone(),
-            segments_with_aborts: SortedSet::new(),
             durability: Durability::new(&self.disk, &self.directory, self.partition, recovery_point, end, stored),
             gaps: self.gaps,
             compaction: compaction.max().unwrap_or_default(),
@@ -388,8 +383,7 @@ impl LogLoader {
             truncated_to: self.truncated_to(),
             truncated_segment: self.truncated_to().map(|_| active_base),
             first_dirty_offset: start,
-            truncations: Arc::new(AtomicU64::new(0)),
-            undecodable_logged: Arc::new((-1).into()),
+            ..new_log(&self.disk, &self.directory, self.partition, self.config.clone(), mem::take(&mut self.segments))
         };
         if log.epochs != *stored {
             log.durability.set_epochs(&log.epochs);
@@ -424,6 +418,8 @@ impl LogLoader {
             Marker::Unrecovered.remove(&self.disk, &self.directory)?;
             self.dir_changed = true;
         }
+        // The index files of a lost segment may be all that tells it from an offset gap.
+        self.orphans.retain(|(base, _)| !log.damage().iter().any(|damage| damage.contains(base)));
         self.remove_orphans()
     }
 

@@ -15,7 +15,7 @@ use protocol::{
     record_batch::{BatchError, BatchHeader, HEADER_BYTES, MAGIC_AT, check_crc, records},
 };
 use runtime::disk::File;
-use std::{io, ops::Range};
+use std::{io, iter::once, ops::Range};
 use validation::{flipped_byte, validate_header};
 
 /// The read size of a scan, in bytes.
@@ -246,7 +246,7 @@ impl SegmentScanner {
             bytes[MAGIC_AT] = 2;
             parse(&bytes)
         };
-        let mut lengths: Vec<i32> = (0..32).map(|bit| stored_length ^ (1 << bit)).chain([stored_length]).collect();
+        let mut lengths: Vec<i32> = once(stored_length).chain((0..32).map(|bit| stored_length ^ (1 << bit))).collect();
         if let Some(header) = with_length((HEADER_BYTES - LENGTH_AT.end) as i32) {
             // The batch may also end where the next base offset stands. Only its own CRC decides that.
             let next = header.next_offset().0.to_be_bytes();
@@ -258,7 +258,7 @@ impl SegmentScanner {
         for header in lengths.into_iter().filter_map(with_length) {
             let flipped_bits = (header.batch_length ^ stored_length).count_ones();
             let is_explained = flipped_bits <= 1 && header.batch_length >= stored_length;
-            if (flipped_bits == 0 || self.ends_at_boundary(position, &header)?)
+            if (flipped_bits == 0 || self.reader.is_boundary(position + header.size() as u64)?)
                 && self.reader.check_crc(position, &header)?.is_ok()
                 && (is_explained || self.is_whole(position, &header)?)
             {
@@ -271,22 +271,18 @@ impl SegmentScanner {
         Ok(as_stored.filter(|(_, flipped)| flipped.is_some() || !is_length_torn))
     }
 
-    fn ends_at_boundary(&self, position: u64, header: &BatchHeader) -> io::Result<bool> {
-        let end = position + header.size() as u64;
-        Ok(end == self.size || self.reader.has_header_at(end)?)
-    }
-
     /// Returns whether a batch ends with its last record. A compressed stream can go on with frames that have no records,
-    /// in which a producer can hide a batch. Unlike a base offset, they start with a zero byte only if that sector is lost.
+    /// in which a producer can hide a batch. They start like the next base offset only if that sector is lost.
     fn is_whole(&mut self, position: u64, header: &BatchHeader) -> io::Result<bool> {
         let end = position + header.size() as u64;
         let sector = self.bytes(end - end % SECTOR_BYTES..self.size.min((end + 1).next_multiple_of(SECTOR_BYTES)))?;
         let is_lost = sector.iter().all(|byte| *byte == 0);
-        let may_go_on = sector.get((end % SECTOR_BYTES) as usize).is_some_and(|next| *next != 0 || is_lost);
+        let expected = BatchConstraints { offset: header.next_offset(), ..self.facts.expected };
+        let is_followed = self.reader.header(end)?.is_ok_and(|next| validate_header(&next, &expected).is_ok());
         let mut batch = self.bytes(position..end)?.to_vec();
         batch[LENGTH_AT].copy_from_slice(&header.batch_length.to_be_bytes());
         batch[MAGIC_AT] = 2;
-        let has_ended = !may_go_on || header.compression() == Some(Compression::None);
+        let has_ended = end == self.size || is_followed && !is_lost || header.compression() == Some(Compression::None);
         Ok(has_ended && records(&batch, DECOMPRESSED_BYTES_MAX).is_ok())
     }
 }

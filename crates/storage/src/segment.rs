@@ -188,9 +188,9 @@ impl Segment {
     }
 
     /// Returns a checksum that identifies the last batch, and so all batches: logs that have the same offset in the
-    /// same leader epoch are equal below it.
-    pub fn last_batch_checksum(&self) -> u32 {
-        self.gap_index.last_batch_checksum().unwrap_or(0)
+    /// same leader epoch are equal below it. The end offset stands in for it if that batch is damaged.
+    pub fn identity(&self) -> [u32; 2] {
+        [self.gap_index.last_batch_checksum().unwrap_or(0), self.end_offset.0 as u32]
     }
 
     fn corrupt(&self, position: u64, reason: impl ToString) -> LogError {

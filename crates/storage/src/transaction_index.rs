@@ -10,7 +10,7 @@
 //! each segment with a marker, which Kafka ignores. It holds two CRC-32C values: one that identifies the segment's last
 //! batch, and one of the index. If either differs, the index is rebuilt from the log
 //! (`crates/storage/src/recovery/transactions.rs`). An index without a checksum file is Kafka's: it is trusted, and gets one,
-//! if its entries are plausible.
+//! if its entries are plausible. A third value, the low half of the end offset, identifies a segment whose end is damaged.
 //!
 //! The entries of the active segment are in memory. For a closed segment only a summary of each 128 entries is, so a
 //! lookup reads and verifies just the blocks that can match, however long a transaction stayed open.
@@ -23,6 +23,7 @@ use crate::{
     gap_index::is_lost,
     producer_state::AbortedTransaction,
     recovery::{read_if_present, remove_if_present},
+    segment::Segment,
 };
 use bytes::{Buf, BufMut};
 use protocol::{
@@ -104,16 +105,19 @@ impl TransactionIndex {
         index
     }
 
-    /// Opens and verifies the files of the segment that has this path stem, these offsets and this last batch. The
-    /// result [is unknown](Self::is_unknown) if they do not match the segment or each other.
-    /// Adds a missing checksum file, and returns whether it did.
-    pub fn open(disk: &Disk, stem: &str, offsets: Range<Offset>, last_batch: u32) -> Result<(Self, bool), LogError> {
-        let [path, checksum] = [TXN_INDEX, TXN_CHECKSUM].map(|name| format!("{stem}.{name}"));
+    /// Opens and verifies the files of a segment. The result [is unknown](Self::is_unknown) if they do not match the
+    /// segment or each other. Adds a missing checksum file, and returns whether it did.
+    pub fn open(disk: &Disk, segment: &Segment) -> Result<(Self, bool), LogError> {
+        let [path, checksum] = [TXN_INDEX, TXN_CHECKSUM].map(|name| segment.path(name));
         let bytes = read_if_present(disk, &path)?.unwrap_or_default();
-        let (stored, expected) = (read_if_present(disk, &checksum)?, checksums(&bytes, last_batch));
+        let (stored, expected) = (read_if_present(disk, &checksum)?, checksums(&bytes, segment.identity()));
+        // Damage at the end may include lost segments, which this index does not cover.
+        let has_end = segment.damage.iter().all(|damage| damage.positions.end < segment.size);
+        let known = if has_end { 0..8 } else { 4..12 };
+        let matches = |stored: &Vec<u8>| stored.get(known.clone()) == expected.get(known);
         // Kafka creates its file with the first entry, so an empty one has probably lost its contents.
-        let is_intact = stored.as_ref().map_or(!bytes.is_empty(), |stored| *stored == expected);
-        if !is_intact || !is_plausible(&bytes, &offsets) {
+        let is_intact = stored.as_ref().map_or(has_end && !bytes.is_empty(), matches);
+        if !is_intact || !is_plausible(&bytes, &(segment.base_offset..segment.end_offset)) {
             tracing::warn!(path, "transaction index is missing, stale or corrupt: rebuilding it");
             return Ok((Self::unknown(), false));
         }
@@ -241,7 +245,7 @@ impl TransactionIndex {
 
     /// Writes the files with `suffix` after their names, and returns them for syncing, the index last. For an unknown
     /// index it leaves the checksum file empty, so that the rebuild is repeated after a crash.
-    pub fn write(&self, disk: &Disk, (stem, suffix): (&str, &str), last_batch: u32) -> Result<Vec<File>, LogError> {
+    pub fn write(&self, disk: &Disk, (stem, suffix): (&str, &str), segment: [u32; 2]) -> Result<Vec<File>, LogError> {
         if !self.has_markers {
             return Ok(Vec::new());
         }
@@ -251,7 +255,7 @@ impl TransactionIndex {
             Entries::Stored(..) => Ok(Vec::new()),
             Entries::Unknown => Ok(vec![write_file(disk, &checksum, &[])?]),
             Entries::Memory(bytes) => {
-                let mut files = vec![write_file(disk, &checksum, &checksums(bytes, last_batch))?];
+                let mut files = vec![write_file(disk, &checksum, &checksums(bytes, segment))?];
                 match bytes.is_empty() {
                     true => remove_if_present(disk, &index)?,
                     false => files.push(write_file(disk, &index, bytes)?),
@@ -262,8 +266,8 @@ impl TransactionIndex {
     }
 
     /// Like [`Self::write`], but later lookups read the file.
-    pub fn store(&mut self, disk: &Disk, place: (&str, &str), last_batch: u32) -> Result<Vec<File>, LogError> {
-        let files = self.write(disk, place, last_batch)?;
+    pub fn store(&mut self, disk: &Disk, place: (&str, &str), segment: [u32; 2]) -> Result<Vec<File>, LogError> {
+        let files = self.write(disk, place, segment)?;
         if let (Entries::Memory(bytes), [_, index]) = (&self.entries, &files[..]) {
             *self = Self::stored(index.clone(), bytes);
         }
@@ -296,8 +300,8 @@ fn is_plausible(bytes: &[u8], offsets: &Range<Offset>) -> bool {
 }
 
 /// Returns the contents of the checksum file.
-fn checksums(entries: &[u8], last_batch: u32) -> Vec<u8> {
-    [last_batch, crc32c(entries)].map(u32::to_be_bytes).concat()
+fn checksums(entries: &[u8], [checksum, end]: [u32; 2]) -> Vec<u8> {
+    [checksum, crc32c(entries), end].map(u32::to_be_bytes).concat()
 }
 
 fn write_file(disk: &Disk, path: &str, bytes: &[u8]) -> Result<File, LogError> {

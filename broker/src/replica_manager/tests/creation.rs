@@ -81,3 +81,21 @@ fn only_one_replica_starts_empty_when_all_directories_are_missing() {
         assert!(!placeholder.is_placeholder());
     });
 }
+
+#[test]
+fn log_is_not_created_while_metadata_assigns_another_directory() {
+    run(|| async {
+        let mut broker = Fixture::new();
+        broker.other_disks = vec![simulated::SimDisk::new(2)];
+        broker.start().await;
+        broker.register();
+        broker.partitions().moves.lock().preferred.insert(tp(1), 1);
+        let (TopicPartition { topic_id, partition }, directory) = (tp(1), broker.partitions().directories[0].id);
+        broker.create_topic(1, 1);
+        broker.publish(&[Record::ReplicaDirectory { topic_id, partition, broker_id: LOCAL, directory }]);
+        time::sleep(Duration::from_secs(1)).await;
+        assert!(broker.partitions().get(tp(1)).is_none());
+        super::moving::publish_assignments(&mut broker);
+        assert_eq!(broker.await_leader(1).await.directory(), 1);
+    });
+}

@@ -1,6 +1,6 @@
 //! Pure. The handover of a leader whose log is damaged.
 //!
-//! Such a leader reports its log once it knows of an electable replica without damage. It keeps its log and stays
+//! Such a leader reports its log once it knows of an electable replica that is better off. It keeps its log and stays
 //! electable, because it may be the only one with the other records: its successor may just have lost power. The
 //! leadership goes round the assignment, and so reaches that replica. Kafka does not detect the damage.
 

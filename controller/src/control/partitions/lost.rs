@@ -6,7 +6,7 @@
 //! replica has the same broker epoch, so only a new leader epoch discards the leader's record of its progress. If no
 //! other replica has all committed records, the controller rejects the report and the files are kept.
 
-use super::{ChangeBuilder, change_record, is_electable, new_change};
+use super::{ChangeBuilder, change_record, is_electable, new_change, push_change};
 use crate::control::draft::MetadataDraft;
 use metadata::image::PartitionImage;
 use metadata::record::Record;
@@ -52,15 +52,12 @@ pub(in crate::control) fn mark_replica_lost(
 #[instrumentation::mutate]
 pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: TopicPartition, broker_id: BrokerId) {
     let image = draft.image().clone();
-    let (topic, state) =
-        image.topic(tp.topic_id).zip(image.partition(tp)).expect("the replica's directory was just recorded");
+    let state = image.partition(tp).expect("the replica's directory was just recorded");
     let mut next = state.clone();
     next.elr.retain(|replica| *replica != broker_id);
     next.last_known_elr.retain(|replica| *replica != broker_id);
-    if let Some(record) = change_record(tp, state, &next) {
-        draft.push(record);
-    }
-    elect_if_leaderless(draft, tp, &topic.name);
+    push_change(draft, tp, state, &next);
+    elect_if_leaderless(draft, tp);
 }
 
 /// Removes a restarted broker from the ELRs of the partitions whose directories it no longer has: it cannot show
@@ -68,29 +65,23 @@ pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: Topic
 #[instrumentation::mutate]
 pub(in crate::control) fn remove_offline_from_elr(draft: &mut MetadataDraft<'_>, broker_id: BrokerId) {
     let image = draft.image().clone();
-    for topic in image.topics() {
-        let offline = |state: &PartitionImage| state.elr.contains(&broker_id) && !image.is_online(state, broker_id);
-        for (partition, state) in topic.partitions().filter(|(_, state)| offline(state)) {
-            let tp = TopicPartition { topic_id: topic.id, partition };
-            let mut next = state.clone();
-            next.elr.retain(|replica| *replica != broker_id);
-            if let Some(record) = change_record(tp, state, &next) {
-                draft.push(record);
-            }
-            elect_if_leaderless(draft, tp, &topic.name);
-        }
+    let offline = |state: &PartitionImage| state.elr.contains(&broker_id) && !image.is_online(state, broker_id);
+    for (tp, state) in image.partitions().filter(|(_, state)| offline(state)) {
+        let mut next = state.clone();
+        next.elr.retain(|replica| *replica != broker_id);
+        push_change(draft, tp, state, &next);
+        elect_if_leaderless(draft, tp);
     }
 }
 
 #[instrumentation::mutate]
-fn elect_if_leaderless(draft: &mut MetadataDraft<'_>, tp: TopicPartition, topic: &str) {
+fn elect_if_leaderless(draft: &mut MetadataDraft<'_>, tp: TopicPartition) {
     let image = draft.image().clone();
-    let Some(state) = image.partition(tp).filter(|state| state.leader.is_none()) else { return };
+    let leaderless = image.partition(tp).filter(|state| state.leader.is_none());
+    let Some((topic, state)) = image.topic(tp.topic_id).zip(leaderless) else { return };
     let acceptable = |replica| is_electable(&image, state, replica);
-    let outcome = new_change(draft.election_config(topic), state, &acceptable).build();
-    if let Some(record) = change_record(tp, state, &outcome) {
-        draft.push(record);
-    }
+    let outcome = new_change(draft.election_config(&topic.name), state, &acceptable).build();
+    push_change(draft, tp, state, &outcome);
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use collections::{SortedMap, SortedSet};
 use futures_util::future::join_all;
 use protocol::{
     ids::Offset,
-    internal::{DamageReport, RepairStatus, with_accepted_data_loss},
+    internal::{DamageReport, RepairStatus, has_strays, with_accepted_data_loss},
     messages::{
         AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
         alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
@@ -30,18 +30,34 @@ pub struct DamageSurvey {
     pub(super) logs: SortedMap<PartitionName, SortedMap<BrokerId, Option<DamageReport>>>,
     /// The brokers at which the request has failed.
     pub failures: SortedMap<BrokerId, ClientError>,
+    /// The log directories that have quarantined data.
+    quarantines: SortedSet<(BrokerId, String)>,
 }
 
 impl DamageSurvey {
     /// Adds the response of one broker.
     pub fn add(&mut self, broker: BrokerId, response: &DescribeLogDirsResponse) {
         self.failures.extend(ClientError::from_code(response.error_code, None).map(|error| (broker, error)));
+        let with_strays = response.results.iter().filter(|directory| has_strays(directory));
+        self.quarantines.extend(with_strays.map(|directory| (broker, directory.log_dir.to_string())));
         for topic in response.results.iter().flat_map(|directory| &directory.topics) {
             for log in topic.partitions.iter().filter(|log| !log.is_future_key) {
                 let tp = PartitionName::new(topic.name.as_str(), PartitionIndex(log.partition_index));
                 self.logs.entry(tp).or_default().insert(broker, DamageReport::of(log));
             }
         }
+    }
+
+    /// Returns one line for each log directory with quarantined data. That is no problem of the running cluster: any
+    /// power loss can leave some, and only an operator can tell whether its records are missed.
+    pub fn warnings(&self) -> Vec<String> {
+        let describe = |(broker, path): &(BrokerId, String)| {
+            format!(
+                "broker {broker} has quarantined records, possibly their only copy, in {path}/*-stray: inspect them \
+                 with `gregor log dump`, and then delete them"
+            )
+        };
+        self.quarantines.iter().map(describe).collect()
     }
 
     fn of(&self, topic: &str, partition: &PartitionDescription) -> PartitionDamage {

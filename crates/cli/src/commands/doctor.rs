@@ -43,12 +43,17 @@ impl DoctorArgs {
         let others = health.bootstrap.iter().filter(|it| health.brokers.values().all(|one| one.address != it.address));
         let brokers = health.brokers.iter().map(|(id, probe)| row(probe, Some(*id)));
         let rows: Vec<_> = others.map(|probe| row(probe, None)).chain(brokers).collect();
+        let warnings = health.damage.warnings();
         match self.output {
             OutputFormat::Json => {
-                health::print_json(&health, json!({ "addresses": output::json_rows(&HEADINGS, &rows) }))?
+                let addresses = output::json_rows(&HEADINGS, &rows);
+                health::print_json(&health, json!({ "addresses": addresses, "warnings": warnings }))?;
             }
             OutputFormat::Table => {
                 health::print_verdict(&health);
+                for warning in warnings {
+                    println!("warning: {warning}");
+                }
                 // Otherwise the verdict has named every address.
                 if !health.brokers.is_empty() {
                     println!();

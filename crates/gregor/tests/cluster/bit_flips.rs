@@ -26,7 +26,7 @@ const OTHER_FIELDS: [(&str, &[isize]); 7] = [
     (".index", &[-5, -1]),
     (".timeindex", &[-8, -5, -1]),
     (".txnindex", &[1, 9, 17, 25, 33]),
-    (".txnchecksum", &[-1]),
+    (".txnchecksum", &[-5, -1]),
     (".snapshot", &[1, 5, 9, 17, 19, 23, 31, 35, 43, 47, 55]),
     ("leader-epoch-checkpoint", &[0, 2, -4, -2]),
     ("partition.metadata", &[9, 25, -2]),
@@ -237,4 +237,5 @@ fn only_replica_keeps_damaged_batch_until_operator_accepts_its_loss() {
     assert!(nodes.cluster(&["kill", "1"]).status.success() && nodes.cluster(&["start"]).status.success());
     assert_eq!(nodes.ok(consume), "a\nc\nd\n");
     nodes.ok("doctor --wait 60s");
+    assert!(verdict().contains("has quarantined records"), "{}", verdict());
 }

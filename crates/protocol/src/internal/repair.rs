@@ -3,7 +3,8 @@
 
 use super::{CompactionState, body};
 use crate::ids::{LeaderEpoch, Offset, TopicPartition};
-use crate::messages::{AlterReplicaLogDirsRequest, describe_log_dirs_response::DescribeLogDirsPartition};
+use crate::messages::AlterReplicaLogDirsRequest;
+use crate::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -41,13 +42,25 @@ pub struct LogDescription {
     /// The ranges that are known to be damaged, in ascending order.
     pub damage: Vec<Range<Offset>>,
     /// Whether the log must be rebuilt. Its damage may not have been located yet.
-    pub needs_repair: bool,
+    pub condition: LogCondition,
     /// The start offset of each leader epoch, in ascending order.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The last leader epoch in which the log was a prefix of the leader's.
     pub agreed_epoch: Option<LeaderEpoch>,
     /// What compaction has removed.
     pub compaction: CompactionState,
+}
+
+/// How fit a log is to lead, the best first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum LogCondition {
+    /// It has no known damage.
+    #[default]
+    Intact,
+    /// It must be rebuilt, and accepts appends meanwhile.
+    NeedsRepair,
+    /// It rejects appends until it is rebuilt.
+    ReadOnly,
 }
 
 /// What the repair of a replica is doing.
@@ -84,6 +97,16 @@ impl DamageReport {
     pub fn of(replica: &DescribeLogDirsPartition) -> Option<Self> {
         postcard::from_bytes(replica.unknown_tagged_fields.get(&TAG)?).ok()
     }
+}
+
+/// Marks a log directory that has `-stray` directories.
+pub fn with_strays(directory: DescribeLogDirsResult) -> DescribeLogDirsResult {
+    directory.with_unknown_tagged_field(TAG, Bytes::new())
+}
+
+/// Returns whether [`with_strays`] was applied.
+pub fn has_strays(directory: &DescribeLogDirsResult) -> bool {
+    directory.unknown_tagged_fields.contains_key(&TAG)
 }
 
 /// Makes the request move nothing. Instead, the leaders that it names give up the damaged records of which no running

@@ -40,7 +40,7 @@ impl LogLoader {
         Ok(bases)
     }
 
-    /// Deletes index files that have no segment. Called only after recovery has established that no segment was lost.
+    /// Deletes index files that have no segment. Called only after recovery has established which segments were lost.
     pub(super) fn remove_orphans(&mut self) -> Result<(), LogError> {
         for (_, path) in std::mem::take(&mut self.orphans) {
             remove_if_present(&self.disk, &path)?;

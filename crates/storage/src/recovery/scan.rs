@@ -22,7 +22,7 @@ use crate::{
     transaction_index::TXN_CHECKSUM,
 };
 use protocol::{
-    ids::{Offset, WallMillis},
+    ids::Offset,
     record_batch::{BatchHeader, is_legacy_message},
 };
 use runtime::disk::OpenMode;
@@ -51,9 +51,13 @@ impl LogLoader {
             let mut segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
             let size = segment.size;
             let is_torn = self.scan_segment(&mut segment, next, stored, &mut skipped)?;
-            match !is_torn && !segment.damage.is_empty() && self.has_stored_state(&segment, next) {
-                true => self.open_transaction_index(&mut segment)?,
-                false => self.discard_transaction_index(&mut segment),
+            if !is_torn && !segment.damage.is_empty() && self.has_stored_state(&segment, next) {
+                self.open_transaction_index(&mut segment)?;
+            } else {
+                // Nothing that is derived depends on lost segments at the start, as it does not on deleted ones.
+                let is_lost_start = self.segments.is_empty() && segment.size == 0 && next.is_some() && !is_torn;
+                self.is_read_only |= !segment.damage.is_empty() && !is_lost_start;
+                self.discard_transaction_index(&mut segment);
             }
             if is_torn {
                 self.torn.extend((segment.size < size).then_some((*base, segment.size)));
@@ -76,16 +80,12 @@ impl LogLoader {
     }
 
     /// Returns whether the stored transaction index and producer snapshot can stand in for the damaged batches of a
-    /// segment, which the one at `next` follows. They were synced with it, and its last batch ties them to it. A log that was
-    /// read-only has been synced without them.
-    pub(super) fn has_stored_state(&self, segment: &Segment, next: Option<Offset>) -> bool {
-        let Some(next) = next.filter(|next| *next <= self.synced_below) else { return false };
-        let snapshot = super::read_snapshot((&self.disk, &self.directory), next, &self.config, WallMillis(0));
-        let has_no_markers =
-            snapshot.ok().flatten().is_some_and(|it| it.iter().all(|(_, producer)| producer.coordinator_epoch.0 < 0));
-        !self.has(Marker::Unrecovered)
-            && (has_no_markers || self.transaction_indexes.contains(&segment.base_offset))
-            && segment.damage.iter().all(|it| it.positions.end < segment.size)
+    /// segment, which the one at `next` follows. They were synced with it, unless the log was read-only. No index is
+    /// needed if no intact batch lacks its marker: a scan that includes a synced segment has seen all earlier ones.
+    fn has_stored_state(&self, segment: &Segment, next: Option<Offset>) -> bool {
+        next.is_some_and(|next| next <= self.synced_below)
+            && !self.has(Marker::Unrecovered)
+            && (self.in_transaction.is_empty() || self.transaction_indexes.contains(&segment.base_offset))
     }
 
     /// Returns whether a segment may start at `base` after the batches of `previous`. A gap between them is rejected if
@@ -238,20 +238,21 @@ impl LogLoader {
         assign_if_newer(&mut self.epochs, header.leader_epoch, header.base_offset);
         *skipped = Skipped { from: header.next_offset(), may_start_epoch: false };
         segment.index_batch(header, self.config.index_interval_bytes);
-        emit_recovered(self, header);
+        if header.is_control() {
+            self.in_transaction.remove(&header.producer_id);
+        } else if header.is_transactional() {
+            self.in_transaction.insert(header.producer_id);
+        }
+        crate::event::emit(&self.disk, &self.directory, || LogEvent::Recovered {
+            partition: self.partition,
+            base_offset: header.base_offset,
+            last_offset: header.last_offset(),
+            leader_epoch: header.leader_epoch,
+            crc: header.crc,
+            producer_id: header.producer_id,
+            producer_epoch: header.producer_epoch,
+            base_sequence: header.base_sequence,
+            kind: crate::event::BatchKind::of(header, None),
+        });
     }
-}
-
-fn emit_recovered(loader: &LogLoader, header: &BatchHeader) {
-    crate::event::emit(&loader.disk, &loader.directory, || LogEvent::Recovered {
-        partition: loader.partition,
-        base_offset: header.base_offset,
-        last_offset: header.last_offset(),
-        leader_epoch: header.leader_epoch,
-        crc: header.crc,
-        producer_id: header.producer_id,
-        producer_epoch: header.producer_epoch,
-        base_sequence: header.base_sequence,
-        kind: crate::event::BatchKind::of(header, None),
-    });
 }

@@ -25,8 +25,7 @@ impl LogLoader {
             self.discard_transaction_index(segment);
             return Ok(());
         }
-        let (offsets, last_batch) = (segment.base_offset..segment.end_offset, segment.last_batch_checksum());
-        let (index, created_file) = TransactionIndex::open(&self.disk, segment.stem(), offsets, last_batch)?;
+        let (index, created_file) = TransactionIndex::open(&self.disk, segment)?;
         segment.transaction_index = index;
         self.dir_changed |= created_file;
         Ok(())
@@ -85,7 +84,7 @@ impl Log {
         let (segment, mut index) = (&mut self.segments[at], TransactionIndex::from_entries([]));
         replay(segment, producers, |aborted| index.append(aborted))?;
         if is_closed {
-            let files = index.store(&self.disk, (segment.stem(), ""), segment.last_batch_checksum())?;
+            let files = index.store(&self.disk, (segment.stem(), ""), segment.identity())?;
             files.into_iter().for_each(|file| self.durability.register_aux_file(segment.end_offset, file));
             self.durability.dir_changed();
         }

@@ -19,8 +19,8 @@ impl Segment {
 
     /// Like [`Self::close`], but the index file names carry `suffix` until [`Self::update_index_paths`] is called.
     pub fn close_with_suffix(&mut self, disk: &Disk, suffix: &str) -> Result<Vec<File>, LogError> {
-        let last_batch = self.last_batch_checksum();
-        let stored_transactions = self.transaction_index.store(disk, (&self.stem, suffix), last_batch)?;
+        let identity = self.identity();
+        let stored_transactions = self.transaction_index.store(disk, (&self.stem, suffix), identity)?;
         self.time_index.append(self.largest);
         let (index, time_index) = (self.path("index") + suffix, self.path("timeindex") + suffix);
         let stored =
@@ -49,7 +49,7 @@ impl Segment {
         let written_times =
             self.time_index.write(disk, &time_index).map_err(|error| LogError::io("write", time_index, error))?;
         let written_gaps = self.gap_index.write(disk, &self.path(GAP_INDEX))?;
-        let written_transactions = self.transaction_index.write(disk, (&self.stem, ""), self.last_batch_checksum())?;
+        let written_transactions = self.transaction_index.write(disk, (&self.stem, ""), self.identity())?;
         Ok([written, written_times].into_iter().chain(written_gaps).chain(written_transactions).collect())
     }
 
@@ -64,8 +64,7 @@ impl Segment {
         let times = times.map_err(|error| LogError::io("read", self.path("timeindex"), error))?;
         let (Some(offset_index), Some(time_index)) = (offsets, times) else { return Ok(false) };
         (self.offset_index, self.time_index) = (offset_index, time_index);
-        let scanned = self.scan_tail(end, gaps);
-        match scanned {
+        match self.scan_tail(end, gaps) {
             Ok(()) => Ok(true),
             Err(LogError::Corrupt { .. }) => Ok(false),
             Err(error) => Err(error),

@@ -10,7 +10,11 @@ use protocol::{
 };
 use runtime::{
     disk::{Disk, OpenMode},
-    simulation::{self, disk::FileCorruption, now_ns, sleep_until_ns},
+    simulation::{
+        self,
+        disk::{FileCorruption, SimDisk},
+        now_ns, sleep_until_ns,
+    },
 };
 
 const BATCHES: i32 = 18;
@@ -485,16 +489,42 @@ fn scrub_accepts_no_batch_from_skippable_frame_of_damaged_batch() {
         add_frame(&mut batch, &[]);
         add_frame(&mut batch, &[]);
         add_frame(&mut batch, &[&plain[8..], &forged[..]].concat());
-        let (length, crc) = (batch.len() as u32 - 12, crc32c(&batch[21..]));
-        batch[8..12].copy_from_slice(&length.to_be_bytes());
-        batch[17..21].copy_from_slice(&crc.to_be_bytes());
-
-        let mut log = create(&disk, LogConfig::default()).await;
-        leader_append(&mut log, batch, 0).expect("disk is healthy");
-        leader_append(&mut log, plain_batch(5, 0), 0).expect("disk is healthy");
-        let file = disk.open(&segments(&device)[0], runtime::disk::OpenMode::Existing).expect("disk is healthy");
-        file.write_at(&[0], 3000).expect("disk is healthy");
-        scrub(&mut log);
-        assert_eq!(damaged(&log), [0]);
+        assert_eq!(damaged_by_byte(&disk, &device, batch, 3000).await, [0]);
     });
+}
+
+#[test]
+fn empty_snappy_blocks_of_damaged_batch_hide_no_later_batch() {
+    simulated(1, |disk, device| async move {
+        // A stream header has eight free bytes. These make a batch header of it, and repeat the CRC as above.
+        let add_header = |batch: &mut Vec<u8>| {
+            batch.extend(b"\x82SNAPPY\0\0\0\0\x02");
+            batch.extend(crc32c(&batch[21..]).to_le_bytes());
+        };
+        let (snappy, empty_block) = (Compression::Snappy, [0, 0, 0, 1, 0]);
+        let batch = protocol::record_batch::recompress(&plain_batch(1, 0), snappy, None, 4096);
+        let mut batch = batch.expect("batch is valid").to_vec();
+        add_header(&mut batch);
+        batch.extend(empty_block);
+        add_header(&mut batch);
+        batch.extend(empty_block.repeat(15));
+        (0..58).for_each(|_| add_header(&mut batch));
+        let position = batch.len() as u64 - 5;
+        assert_eq!(damaged_by_byte(&disk, &device, batch, position).await, [0]);
+    });
+}
+
+/// Appends a batch whose length and CRC are not set yet, and another one. Returns the offsets that a zeroed byte damages.
+async fn damaged_by_byte(disk: &Disk, device: &SimDisk, mut batch: Vec<u8>, position: u64) -> Vec<i64> {
+    let (length, crc) = (batch.len() as u32 - 12, crc32c(&batch[21..]));
+    batch[8..12].copy_from_slice(&length.to_be_bytes());
+    batch[17..21].copy_from_slice(&crc.to_be_bytes());
+
+    let mut log = create(disk, LogConfig::default()).await;
+    leader_append(&mut log, batch, 0).expect("disk is healthy");
+    leader_append(&mut log, plain_batch(5, 0), 0).expect("disk is healthy");
+    let file = disk.open(&segments(device)[0], runtime::disk::OpenMode::Existing).expect("disk is healthy");
+    file.write_at(&[0], position).expect("disk is healthy");
+    scrub(&mut log);
+    damaged(&log)
 }

@@ -114,6 +114,7 @@ impl Original {
         let is_allowed = |damage: &Range<Offset>| allowed.start <= damage.start && damage.end <= allowed.end;
         assert!(!damage.is_empty() && damage.iter().all(is_allowed), "{case}: {damage:?} in {allowed:?}");
         if log.is_read_only() {
+            assert!(when == When::AboveRecoveryPoint || segment == SEGMENTS - 1, "{case}: read-only");
             let disk = log.disk().clone();
             close(log).await;
             let recovery = RecoveryMode::Unclean { recovery_point: self.model.end() };

@@ -307,6 +307,33 @@ fn transaction_index_is_rebuilt_when_missing_or_corrupt() {
 }
 
 #[test]
+fn log_with_damaged_end_of_segment_is_writable_unless_aborted_transactions_are_lost() {
+    // Each case loses these files of the first segment or of the second one.
+    let cases: [(usize, &[&str]); 4] = [
+        (0, &[]),
+        (0, &["txnchecksum"]),
+        (0, &["txnindex", "txnchecksum"]),
+        (1, &["log", "index", "timeindex", "txnindex", "txnchecksum", "snapshot"]),
+    ];
+    for (segment, lost) in cases {
+        simulated(1, move |disk, device| async move {
+            let mut fixture = Fixture::new(disk.clone(), device.clone(), config()).await;
+            fixture.append_transactions(20);
+            let (all, recovery) = (Offset(0)..fixture.high_watermark, fixture.close().await);
+            let (before, paths) = (fixture.log.aborted_transactions(all.clone()).unwrap(), segments(&device));
+            let length = disk.read(&paths[0]).unwrap().len() as u64 - 1;
+            assert!(device.corrupt(&paths[0], FileCorruption::LoseTail { length }));
+            for suffix in lost {
+                assert!(device.corrupt(&paths[segment].replace(".log", &format!(".{suffix}")), FileCorruption::Remove));
+            }
+            let log = open(&disk, config(), recovery).await.expect("log should open");
+            assert_eq!((log.is_damaged(), log.is_read_only()), (true, !lost.is_empty()), "{lost:?}");
+            assert_eq!(log.aborted_transactions(all).ok(), lost.is_empty().then_some(before));
+        });
+    }
+}
+
+#[test]
 fn transaction_index_is_repaired_while_log_is_open() {
     simulated(1, |disk, device| async move {
         let mut fixture = Fixture::new(disk, device, config()).await;

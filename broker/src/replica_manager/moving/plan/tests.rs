@@ -172,6 +172,30 @@ fn repair_needs_no_operator_when_each_record_is_intact_somewhere() {
     }
 }
 
+/// The logs above keep no batch below an expired tombstone. These keep up to three, and so show the limit of a repair:
+/// replicas with one and the same expiry supply a prefix, and the rest needs replicas that have let nothing of it expire.
+#[test]
+fn repair_waits_exactly_when_it_would_join_logs_below_different_expired_tombstones() {
+    let replicas = |id: u64| -> Vec<Source> {
+        let expiries = [(0, 0), (2, id), (3, id), (3, 9)].map(|(below, id)| Expiry { below: Offset(below), id });
+        let logs = expiries.into_iter().flat_map(|expiry| with_any_damage([Intact; 3], 3, expiry));
+        logs.map(|log| Source::own(BrokerId(id as i32), &Log { is_located: true, ..log }.describe())).collect()
+    };
+    let ([first, second, third], mut waits_with_all_batches) = ([1, 2, 3].map(replicas), false);
+    let pairs = first.iter().flat_map(|one| second.iter().map(move |two| (one, two)));
+    for sources in pairs.flat_map(|(one, two)| third.iter().map(move |three| [one, two, three].map(Source::clone))) {
+        let intact = |at| sources.iter().filter(move |it| it.end_from(Offset(at)).is_some());
+        let is_complete = sources.iter().any(|start| {
+            let mut rest = (0..3).skip_while(|at| intact(*at).any(|it| it.compaction == start.compaction));
+            rest.all(|at| intact(at).any(|it| it.compaction.expiry.below <= Offset(at)))
+        });
+        let plan = CopyPlan { sources: &sources, offsets: Offset(0)..Offset(3), accepts_loss: false };
+        assert_eq!(plan.next_step(CopyPosition::default()) != Step::Wait, is_complete, "{sources:?}");
+        waits_with_all_batches |= !is_complete && (0..3).all(|at| intact(at).next().is_some());
+    }
+    assert!(waits_with_all_batches);
+}
+
 #[test]
 fn accepted_loss_gives_up_only_records_without_intact_copy() {
     for cluster in clusters() {
