@@ -357,6 +357,7 @@ impl Ledger {
         let is_final = self.replica(broker, partition).is_none_or(|replica| !replica.is_being_replaced);
         if is_final && self.corruption.get(&(broker, partition)).is_some_and(|corruption| corruption.removed) {
             self.corruption.remove(&(broker, partition));
+            self.health.repaired_at.insert((broker, partition), self.now);
         }
     }
 }

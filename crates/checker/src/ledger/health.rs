@@ -119,6 +119,8 @@ pub struct Health {
     replica_lag_max: u64,
     /// When each replica last changed its role, or loaded a coordinator.
     role_changed_at: SortedMap<(BrokerId, TopicPartition), u64>,
+    /// When each replica last ceased to be corrupt.
+    pub(super) repaired_at: SortedMap<(BrokerId, TopicPartition), u64>,
     /// The leader epoch in which each replica last loaded a coordinator.
     loaded: SortedMap<(BrokerId, TopicPartition), LeaderEpoch>,
     /// The next offset of each image that a broker has published, with its time.
@@ -406,8 +408,16 @@ impl Ledger {
                 && self.replica(broker, tp).is_some_and(|replica| replica.leading == Some(state.leader_epoch))
                 && (!self.has_coordinator(tp) || self.health.loaded.get(&(broker, tp)) == Some(&state.leader_epoch))
         });
-        let since = self.role_changed_at(broker, tp).max(self.health.undisturbed_since(&[broker]));
-        if leads && !self.is_corrupt(broker, tp) && !self.has_permanent_loss(tp) { since } else { NEVER }
+        if leads { self.role_changed_at(broker, tp).max(self.intact_since(broker, tp)) } else { NEVER }
+    }
+
+    /// Returns the time since which a replica has had no damage and its broker no disturbance, or [`NEVER`].
+    pub fn intact_since(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
+        if self.is_corrupt(broker, tp) || self.has_permanent_loss(tp) {
+            return NEVER;
+        }
+        let repaired_at = self.health.repaired_at.get(&(broker, tp)).copied().unwrap_or(0);
+        repaired_at.max(self.health.undisturbed_since(&[broker]))
     }
 
     /// Returns the time since which a partition's leader and ISR have been able to commit records, or [`NEVER`].

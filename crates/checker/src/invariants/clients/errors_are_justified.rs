@@ -76,13 +76,13 @@ mod tests {
         event::ClusterEvent,
         invariants::fixture::{
             Fixture, assignment, classic_heartbeat, classic_join, classic_sync, consumer_join, elected, in_sync,
-            init_producer_id, list_groups, list_offsets, producer, transaction, unknown_member,
+            init_producer_id, list_groups, list_offsets, orders, producer, transaction, unknown_member,
         },
     };
-    use broker_event::ReplicaEvent;
+    use broker_event::{DirectoryAction, ReplicaEvent};
     use groups::record::Record;
     use protocol::topic_name::OFFSETS_TOPIC;
-    use protocol::{error_code::ErrorCode, transaction::TRANSACTION_STATE_TOPIC};
+    use protocol::{error_code::ErrorCode, ids::Offset, transaction::TRANSACTION_STATE_TOPIC};
     use transactions::metadata::TransactionState;
 
     fn leading() -> Fixture {
@@ -103,6 +103,23 @@ mod tests {
         let crashed = |broker| leading().inject(ClusterEvent::Crashed { broker, power: false });
         assert_eq!(crashed(1).exchange(1, not_leader()).verdict, Ok(()));
         assert!(crashed(3).exchange(1, not_leader()).verdict.is_err());
+    }
+
+    #[test]
+    fn check_allows_error_of_damaged_leader_only_around_its_repair() {
+        let verdict = |seconds| {
+            let directory = |action| ReplicaEvent::Directory { partition: orders(), action };
+            leading()
+                .append(1, 0, 0, 9, storage::event::AppendOrigin::Leader)
+                .inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) })
+                .wait(60)
+                .replica(1, directory(DirectoryAction::Rebuilt { log_end_offset: Offset(1) }))
+                .replica(1, directory(DirectoryAction::Unfrozen))
+                .wait(seconds)
+                .exchange(1, list_offsets(ErrorCode::NotLeaderOrFollower, -1))
+                .verdict
+        };
+        assert!(verdict(0).is_ok() && verdict(5).is_err());
     }
 
     #[test]

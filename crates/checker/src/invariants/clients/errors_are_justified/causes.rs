@@ -289,9 +289,8 @@ impl<'a> ErrorResponse<'a> {
         let (ledger, broker) = (self.ledger, self.exchange.broker);
         let is_produce = self.exchange.is(&[api::PRODUCE]);
         let is_leader = ledger.image.partition(tp).is_some_and(|state| state.leader == Some(broker));
-        let is_intact = !ledger.is_corrupt(broker, tp) && !ledger.has_permanent_loss(tp);
-        match ledger.replica(broker, tp).filter(|it| it.leading.is_some() && is_produce && is_leader && is_intact) {
-            Some(replica) => replica.elected_at.max(ledger.health.undisturbed_since(&[broker])),
+        match ledger.replica(broker, tp).filter(|it| it.leading.is_some() && is_produce && is_leader) {
+            Some(replica) => replica.elected_at.max(ledger.intact_since(broker, tp)),
             None => ledger.leading_since(broker, tp),
         }
     }
