@@ -2,10 +2,8 @@
 
 use crate::{
     authorization::error_codes,
-    support::{
-        Cluster, batch, connect_to_leader, create_topic, eventually, fetch_request, leader, list_offset, produce, run,
-        text,
-    },
+    data::fetch_request,
+    support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, list_offset, produce, run, text},
 };
 use client::Connection;
 use protocol::{
