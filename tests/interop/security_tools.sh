@@ -141,6 +141,6 @@ quota_tools() {
 delegation_token_tools() {
   expect_failure "kafka-delegation-tokens --create is refused" "does not support CREATE_DELEGATION_TOKEN" \
     secure_tool "$1" admin DelegationTokenCommand --create --max-life-time-period -1
-  expect_failure "kafka-delegation-tokens --describe is refused" DelegationTokenDisabledException \
+  expect_failure "kafka-delegation-tokens --describe is refused" "does not support DESCRIBE_DELEGATION_TOKEN" \
     secure_tool "$1" admin DelegationTokenCommand --describe
 }

@@ -37,8 +37,7 @@ const GROUP_DENIED: ErrorCode = ErrorCode::GroupAuthorizationFailed;
 const CLUSTER_DENIED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 const TRANSACTION_DENIED: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 /// The errors with which an API may reject a client that has no permissions.
-const DENIALS: [ErrorCode; 5] =
-    [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, TRANSACTION_DENIED, ErrorCode::DelegationTokenRequestNotAllowed];
+const DENIALS: [ErrorCode; 4] = [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, TRANSACTION_DENIED];
 
 pub const AUTHORIZER: (&str, &str) =
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");

@@ -203,7 +203,6 @@ api_table! {
     SASL_AUTHENTICATE = 36 SaslAuthenticateRequest 0..=2 EVERYWHERE,
         broker sasl_authenticate, controller sasl_authenticate;
     CREATE_PARTITIONS = 37 CreatePartitionsRequest 0..=3 CLIENT, forwarded create_partitions;
-    DESCRIBE_DELEGATION_TOKEN = 41 DescribeDelegationTokenRequest 1..=3 CLIENT, broker describe_delegation_token;
     DELETE_GROUPS = 42 DeleteGroupsRequest 0..=3 CLIENT, broker delete_groups;
     ELECT_LEADERS = 43 ElectLeadersRequest 0..=2 CLIENT, forwarded elect_leaders;
     INCREMENTAL_ALTER_CONFIGS = 44 IncrementalAlterConfigsRequest 0..=1 ADMIN, forwarded incremental_alter_configs;

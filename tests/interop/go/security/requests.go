@@ -144,7 +144,6 @@ var apiRequests = []apiRequest{
 	{key: kmsg.SASLAuthenticate, body: `{}`},
 	{key: kmsg.CreatePartitions, needs: "ALTER TOPIC t",
 		body: `{ValidateOnly: true, Topics: [{Topic: "t", Count: 2}]}`},
-	{key: kmsg.DescribeDelegationToken, body: `{}`},
 	{key: kmsg.DeleteGroups, needs: "DELETE GROUP deleted", prepare: func(f *fixture) { f.commitOffset("deleted") },
 		body: `{Groups: ["deleted"]}`},
 	{key: kmsg.ElectLeaders, needs: "ALTER CLUSTER", body: `{` + partitionZero + `}`},

@@ -262,7 +262,6 @@ pub static TENANT_APIS: &[TenantApi] = &[
         ("salt", Text("salt")),
         ("salted_password", Text("as long as a digest of SHA-256..")),
     ]),
-    row(api::DESCRIBE_DELEGATION_TOKEN, &[]).with(&[("owners", Null)]),
     // The cluster
     row(api::API_VERSIONS, &[]).with(&[
         ("client_software_name", Text("tenant")),
