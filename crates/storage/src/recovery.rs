@@ -440,7 +440,7 @@ impl LogLoader {
     }
 
     /// Creates an empty segment in place of lost ones at the start of the log. The log started at the checkpointed log
-    /// start offset or at its first leader epoch, whichever is later. That segment has no index, unlike one that has
+    /// start offset or at its first leader epoch, whichever is later. That segment has no indexes, unlike one that has
     /// rolled, so later starts do not take it for a torn write.
     fn restore_first_segment(
         &mut self,
@@ -458,7 +458,8 @@ impl LogLoader {
             self.dir_changed = true;
         }
         if let [first, second, ..] = bases[..]
-            && !self.disk.exists(&format!("{}.index", stem(&self.directory, first)))
+            && let stem = stem(&self.directory, first)
+            && !["index", "timeindex"].iter().any(|suffix| self.disk.exists(&format!("{stem}.{suffix}")))
             && Segment::open(&self.disk, &self.directory, first, OpenMode::Existing, self.now)?.size == 0
         {
             (self.lost_below, self.synced_below) = (second, self.synced_below.max(second));

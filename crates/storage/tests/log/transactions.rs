@@ -273,6 +273,20 @@ proptest! {
 }
 
 #[test]
+fn torn_first_segment_without_offset_index_is_no_damage() {
+    simulated(1, |disk, device| async move {
+        let mut fixture = Fixture::new(disk, device, config()).await;
+        fixture.append(0, None);
+        fixture.log.roll(NOW).expect("disk is healthy");
+        fixture.log.abandon();
+        fixture.corrupt_all(".log", FileCorruption::LoseTail { length: 0 });
+        fixture.corrupt_all(".index", FileCorruption::Remove);
+        fixture.reopen(RecoveryMode::Unclean { recovery_point: Offset::ZERO }).await;
+        assert_eq!(fixture.log.log_end_offset(), Offset::ZERO);
+    });
+}
+
+#[test]
 fn transaction_index_has_kafkas_format_and_is_trusted_without_checksum_file() {
     simulated(1, |disk, device| async move {
         let mut fixture = Fixture::new(disk.clone(), device, config()).await;
