@@ -294,7 +294,7 @@ impl OutcomeMeter {
             (ShareAction::Processed(delivery), Some(record)) => {
                 self.readers.reprocessed += u64::from(reads.process_in_any_order(at, delivery.offset, record.tag));
             }
-            (ShareAction::Failed(_), Some(record)) => _ = reads.share.failed.insert(record.tag),
+            (ShareAction::Failed(_), Some(record)) => reads.fail(at, record.tag),
             (ShareAction::DeadLetterRead(_, offset, tag), _) => _ = reads.share.dead_letters.insert((*offset, *tag)),
             _ => {}
         }
@@ -482,7 +482,10 @@ impl OutcomeMeter {
                         Some(Fate::Skipped | Fate::Expired | Fate::Unread) => {
                             reads.passed_at(record).unwrap_or(self.last_event_at)
                         }
-                        _ => continue,
+                        _ => {
+                            awaited.extend(reads.share.failed.contains(&record.tag).then_some(*record));
+                            continue;
+                        }
                     };
                     awaited.push(*record);
                     waits.extend(record.promised_at.map(|from| (from, waited_until)));

@@ -44,6 +44,13 @@ impl PartitionProgress {
         !self.copies.insert((offset, tag))
     }
 
+    /// Notes that a member of a share group has failed to process a record. The wait for that record has still ended.
+    pub fn fail(&mut self, at: u64, tag: RecordTag) {
+        if self.share.failed.insert(tag) {
+            self.first_polls.push((at, tag));
+        }
+    }
+
     /// Returns when the position first moved past a record.
     pub fn passed_at(&self, record: &MeasuredRecord) -> Option<u64> {
         let offset = record.known_offset()?;

@@ -419,4 +419,5 @@ fn share_group_has_a_harm_for_each_record_that_it_has_not_processed() {
     let history = history.at(10, &group(ReaderAction::Reached([(orders().name(), Offset(4))].into())));
     let all = history.at(10, &group(ReaderAction::Finished)).ends_with(0, &[0, 1, 2, 3, 4, 5]);
     assert_eq!([all.given_up, all.dead_lettered, all.skipped, all.unread, all.redelivered], [2, 1, 1, 1, 2].map(Some));
+    assert_eq!(all.read_outage_ms, Some(9), "the group has waited longest for the poison record");
 }
