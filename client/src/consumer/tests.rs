@@ -100,7 +100,9 @@ fn reset_strategy_determines_initial_position() {
             &cluster,
             ConsumerOptions { auto_offset_reset: Some(OffsetResetStrategy::Latest), ..ConsumerOptions::default() },
         );
-        assert_eq!(latest.poll(Duration::from_millis(200)).await, Ok(Vec::new()));
+        while latest.position(&orders(0)).is_none() {
+            assert_eq!(latest.poll(Duration::from_millis(20)).await, Ok(Vec::new()));
+        }
         append(&cluster, 0, 10..12);
         assert_eq!(read(&latest, 2).await, [10, 11]);
         let none = consumer(&cluster, ConsumerOptions { auto_offset_reset: None, ..ConsumerOptions::default() });
