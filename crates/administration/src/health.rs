@@ -12,6 +12,7 @@ mod local;
 mod probe;
 mod problems;
 
+pub use internal_topics::UncreatableTopics;
 pub use local::{LocalNodes, NodeState};
 pub use probe::{Probe, ProbeFailure, ProbePlan, ProbeReply, QuorumState};
 pub use problems::{Problem, Severity, connection_problem};
@@ -92,7 +93,7 @@ pub struct ClusterHealth {
     /// Whether a topic of the scope is known not to exist.
     pub is_topic_missing: bool,
     /// The result of [`Self::find_uncreatable_topics`], if the scope is everything.
-    pub uncreatable_topics: Vec<String>,
+    pub uncreatable_topics: UncreatableTopics,
     /// The nodes, if the cluster is a local one.
     pub local: Option<LocalNodes>,
     origin: AddressOrigin,
@@ -113,7 +114,7 @@ impl ClusterHealth {
             quorum: QuorumState::Unknown,
             topics: SortedMap::new(),
             is_topic_missing: false,
-            uncreatable_topics: Vec::new(),
+            uncreatable_topics: SortedMap::new(),
             local,
             origin: AddressOrigin::CommandLine,
             min_isr: SortedMap::new(),

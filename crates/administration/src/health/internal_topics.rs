@@ -5,6 +5,7 @@
 
 use super::{ClusterHealth, ProbePlan};
 use client::{ClientError, ErrorCode, admin::ConfigResource};
+use collections::SortedMap;
 use metadata::image::SHARE_VERSION;
 use protocol::{
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
@@ -19,19 +20,31 @@ const INTERNAL_TOPICS: [(&str, &str, &str); 3] = [
     (SHARE_STATE_TOPIC, "share.coordinator.state.topic.replication.factor", "share groups"),
 ];
 
+/// Why each internal topic cannot be created, by its name.
+pub type UncreatableTopics = SortedMap<&'static str, String>;
+
 impl ClusterHealth {
+    /// Returns what an operator should know, although it is no problem. Many small clusters use neither transactions nor
+    /// share groups, and are healthy without their topics.
+    pub fn warnings(&self) -> Vec<String> {
+        let optional = self.uncreatable_topics.iter().filter(|(topic, _)| **topic != OFFSETS_TOPIC);
+        optional.map(|(_, message)| message.clone()).chain(self.damage.warnings()).collect()
+    }
+
     /// Describes each internal topic that cannot be created, with the remedy. Finds none while a broker is unreachable,
     /// or if the user may not describe the topic or the broker's configuration.
     ///
     /// # Errors
     /// A broker does not respond.
-    pub async fn find_uncreatable_topics(&self, plan: &ProbePlan) -> Result<Vec<String>, ClientError> {
+    pub async fn find_uncreatable_topics(&self, plan: &ProbePlan) -> Result<UncreatableTopics, ClientError> {
         let is_reachable = self.brokers.values().all(|probe| probe.result.is_ok());
-        let Some((id, probe)) = self.brokers.first_key_value().filter(|_| is_reachable) else { return Ok(Vec::new()) };
+        let Some((id, probe)) = self.brokers.first_key_value().filter(|_| is_reachable) else {
+            return Ok(SortedMap::new());
+        };
         let admin = plan.admin(&probe.address);
         let mut described = admin.describe_configs(&[ConfigResource::Broker(Some(*id))]).await?;
-        let Some(Ok(configs)) = described.pop().map(|described| described.entries) else { return Ok(Vec::new()) };
-        let mut messages = Vec::new();
+        let Some(Ok(configs)) = described.pop().map(|described| described.entries) else { return Ok(SortedMap::new()) };
+        let mut messages = SortedMap::new();
         for (topic, key, users) in INTERNAL_TOPICS {
             let factor: usize = configs.get(key).and_then(|entry| entry.value.as_ref()?.parse().ok()).unwrap_or(0);
             if factor <= self.brokers.len() || self.topics.contains_key(topic) {
@@ -45,11 +58,14 @@ impl ClusterHealth {
             // The topic may exist, and be hidden from this user.
             let error = admin.describe_topics(&[topic.to_owned()]).await?.remove(topic).and_then(Result::err);
             if error.and_then(|error| error.code()) == Some(ErrorCode::UnknownTopicOrPartition) {
-                messages.push(format!(
-                    "{users} cannot work, because {topic} needs {factor} replicas and the cluster has {}: add \
+                messages.insert(
+                    topic,
+                    format!(
+                        "{users} cannot work, because {topic} needs {factor} replicas and the cluster has {}: add \
                      brokers, or restart with {key}={registered}",
-                    counted(registered, "broker")
-                ));
+                        counted(registered, "broker")
+                    ),
+                );
             }
         }
         Ok(messages)

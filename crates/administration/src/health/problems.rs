@@ -110,7 +110,8 @@ impl ClusterHealth {
         problems.extend(self.stranded_partitions());
         let unknown = self.topics_error.as_ref().map(|error| format!("cannot describe the topics: {error}"));
         problems.extend(unknown.map(|message| Problem::unavailable(message, false)));
-        problems.extend(self.uncreatable_topics.iter().map(|message| Problem::unavailable(message.clone(), false)));
+        let of_groups = self.uncreatable_topics.get(&protocol::topic_name::OFFSETS_TOPIC);
+        problems.extend(of_groups.map(|message| Problem::unavailable(message.clone(), false)));
         problems.extend(self.damaged_partitions());
         problems.extend(self.unchecked_brokers());
         problems.extend(self.missing_nodes().into_iter().map(Problem::degraded));

@@ -43,7 +43,7 @@ impl DoctorArgs {
         let others = health.bootstrap.iter().filter(|it| health.brokers.values().all(|one| one.address != it.address));
         let brokers = health.brokers.iter().map(|(id, probe)| row(probe, Some(*id)));
         let rows: Vec<_> = others.map(|probe| row(probe, None)).chain(brokers).collect();
-        let warnings = health.damage.warnings();
+        let warnings = health.warnings();
         match self.output {
             OutputFormat::Json => {
                 let addresses = output::json_rows(&HEADINGS, &rows);

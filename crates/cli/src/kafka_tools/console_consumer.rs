@@ -20,7 +20,7 @@ use client::{
         OffsetResetStrategy,
     },
 };
-use printer::RecordPrinter;
+use printer::ConsolePrinter;
 use protocol::ids::{Offset, PartitionIndex};
 use runtime::task::{block_on_real, termination_requested};
 use std::{process::ExitCode, time::Duration};
@@ -224,7 +224,7 @@ fn start_position(options: &ToolOptions) -> Result<StartPosition, CliError> {
 }
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let (config, mut printer) = (ConsumerConfig::new(options)?, RecordPrinter::new(options)?);
+    let (config, mut printer) = (ConsumerConfig::new(options)?, ConsolePrinter::new(options)?);
     block_on_real(async {
         let cluster = Cluster::new(config.client.cluster.clone());
         let result = match &config.group {
@@ -239,7 +239,7 @@ async fn read_in_group(
     config: &ConsumerConfig,
     group: &str,
     cluster: Cluster,
-    printer: &mut RecordPrinter,
+    printer: &mut ConsolePrinter,
 ) -> Result<(), CliError> {
     cluster.topic(&config.topic, METADATA_TIMEOUT).await?;
     let protocol = match config.uses_consumer_protocol {
@@ -257,7 +257,7 @@ async fn read_in_group(
 async fn read_partitions(
     config: &ConsumerConfig,
     cluster: Cluster,
-    printer: &mut RecordPrinter,
+    printer: &mut ConsolePrinter,
 ) -> Result<(), CliError> {
     let topic = cluster.topic(&config.topic, METADATA_TIMEOUT).await?;
     let indexes = match config.partition {
@@ -283,7 +283,7 @@ async fn read_partitions(
 
 /// Prints records until a termination signal arrives, `--max-messages` is reached, or `--timeout-ms` passes without a
 /// record.
-async fn print_all(config: &ConsumerConfig, consumer: &Consumer, printer: &mut RecordPrinter) -> Result<(), CliError> {
+async fn print_all(config: &ConsumerConfig, consumer: &Consumer, printer: &mut ConsolePrinter) -> Result<(), CliError> {
     let mut interrupted = std::pin::pin!(termination_requested());
     let mut committer = OffsetCommitter::default();
     while let Some(wanted) = printer.wanted() {
@@ -358,8 +358,8 @@ mod tests {
         assert!(parse_config("--group g --consumer-property group.protocol=raft").is_err());
         assert!(parse_config("--group g --consumer-property enable.auto.commit=perhaps").is_err());
         assert!(parse_config("--isolation-level some").is_err());
-        assert!(RecordPrinter::new(&parse("--property print.everything=true")).is_err());
-        let unlimited = RecordPrinter::new(&parse("--timeout-ms -1 --max-messages -1"));
+        assert!(ConsolePrinter::new(&parse("--property print.everything=true")).is_err());
+        let unlimited = ConsolePrinter::new(&parse("--timeout-ms -1 --max-messages -1"));
         assert!(unlimited.is_ok_and(|printer| !printer.is_limited()));
     }
 }

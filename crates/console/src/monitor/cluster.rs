@@ -6,7 +6,7 @@ use crate::{
     offsets::{self, EARLIEST, LATEST, ListedOffsets},
     snapshot::{ClusterSnapshot, PartitionStatus, TopicStatus},
 };
-use administration::health::{AddressOrigin, ClusterHealth, ProbePlan, damage::DamageSurvey};
+use administration::health::{AddressOrigin, ClusterHealth, ProbePlan, UncreatableTopics, damage::DamageSurvey};
 use client::{
     BrokerId, ClientError, IsolationLevel, PartitionName, TopicId,
     admin::{PartitionDescription, TopicDescription},
@@ -37,7 +37,7 @@ struct Sampler {
     responsive: Vec<String>,
     /// What the brokers reported with the last sizes.
     damage: DamageSurvey,
-    uncreatable_topics: Vec<String>,
+    uncreatable_topics: UncreatableTopics,
     /// The number of samples since the last requested refresh.
     round: u64,
 }
@@ -50,7 +50,7 @@ pub(super) async fn run(mut pacer: Pacer) {
         brokers,
         responsive: Vec::new(),
         damage: DamageSurvey::default(),
-        uncreatable_topics: Vec::new(),
+        uncreatable_topics: UncreatableTopics::new(),
         round: 0,
     };
     loop {

@@ -14,7 +14,7 @@ use std::{
 };
 
 /// Prints and counts records.
-pub(super) struct RecordPrinter {
+pub(super) struct ConsolePrinter {
     formatter: MessageFormatter,
     printed: u64,
     messages_max: u64,
@@ -23,7 +23,7 @@ pub(super) struct RecordPrinter {
     idle_since: Option<Instant>,
 }
 
-impl RecordPrinter {
+impl ConsolePrinter {
     pub(super) fn new(options: &ToolOptions) -> Result<Self, CliError> {
         Ok(Self {
             formatter: formatter(options)?,

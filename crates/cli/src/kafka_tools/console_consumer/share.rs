@@ -2,7 +2,7 @@
 
 use super::{
     CLOSE_TIMEOUT, COMMAND_PROPERTY, FORMATTER, FORMATTER_CONFIG, FORMATTER_PROPERTY, KEY_DESERIALIZER, MAX_MESSAGES,
-    METADATA_TIMEOUT, SYSTEST_EVENTS, TIMEOUT_MS, TOPIC, VALUE_DESERIALIZER, printer::RecordPrinter, set_group_id,
+    METADATA_TIMEOUT, SYSTEST_EVENTS, TIMEOUT_MS, TOPIC, VALUE_DESERIALIZER, printer::ConsolePrinter, set_group_id,
 };
 use crate::{
     client_config::milliseconds,
@@ -76,7 +76,7 @@ fn configure(options: &ToolOptions, is_limited: bool) -> Result<(ToolClientConfi
 }
 
 fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
-    let (topic, mut printer) = (options.required("--topic")?, RecordPrinter::new(options)?);
+    let (topic, mut printer) = (options.required("--topic")?, ConsolePrinter::new(options)?);
     let kind = match (options.has("--reject"), options.has("--release")) {
         (true, true) => return Err(CliError::new("At most one of --reject and --release may be specified.")),
         (true, false) => AcknowledgeType::Reject,

@@ -27,7 +27,6 @@ const BROKER_KEYS: Reasons = &[
             "listeners",
             "log.dirs",
             "metadata.log.dir",
-            "node.id",
             "process.roles",
         ],
     ),
