@@ -409,7 +409,7 @@ fn share_group_has_a_harm_for_each_record_that_it_has_not_processed() {
     };
     let group = |action| ReaderEvent { application: Application::Group("g".into()), action };
     let started = ReaderAction::Started { process: 2, topic: "orders".into(), starts_at_beginning: true };
-    let mut history = History::default().at(0, &group(started)).write(&[None; 6]);
+    let mut history = History::default().at(0, &group(started.clone())).write(&[None; 6]);
     // Record 0 is poison, 1 is given up beside it, 3 never arrives, and the processed 5 does not pass 4.
     let deliveries = [of(0, 1), of(1, 1), of(0, 2), of(2, 2), of(4, 1), of(5, 1)].map(Delivered);
     let results = [Failed(of(0, 2)), Processed(of(5, 1)), DeadLetterRead(orders().name(), Offset(2), None)];
@@ -419,5 +419,10 @@ fn share_group_has_a_harm_for_each_record_that_it_has_not_processed() {
     let history = history.at(10, &group(ReaderAction::Reached([(orders().name(), Offset(4))].into())));
     let all = history.at(10, &group(ReaderAction::Finished)).ends_with(0, &[0, 1, 2, 3, 4, 5]);
     assert_eq!([all.given_up, all.dead_lettered, all.skipped, all.unread, all.redelivered], [2, 1, 1, 1, 2].map(Some));
-    assert_eq!(all.read_outage_ms, Some(9), "the group has waited longest for the poison record");
+
+    // The wait for a record counts, although the group then gives it up.
+    let failed = ShareClientEvent { group: "g".into(), member_id: "m".into(), action: Failed(of(0, 1)) };
+    let history = History::default().at(0, &group(started)).write(&[None]).at(900, &failed);
+    let history = history.at(5_000, &group(ReaderAction::Reached([(orders().name(), Offset(1))].into())));
+    assert_eq!(history.ends_with(0, &[0]).read_outage_ms, Some(900));
 }
