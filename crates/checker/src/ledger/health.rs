@@ -394,6 +394,13 @@ impl Ledger {
             .is_some_and(|it| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&&*it.name))
     }
 
+    /// Returns whether a partition has a coordinator that its leader has not loaded in the current leader epoch.
+    pub fn is_coordinator_loading(&self, tp: TopicPartition) -> bool {
+        let Some(state) = self.image.partition(tp) else { return false };
+        self.has_coordinator(tp)
+            && state.leader.is_some_and(|leader| self.health.loaded.get(&(leader, tp)) != Some(&state.leader_epoch))
+    }
+
     /// Returns when a replica last became a leader or a follower, stopped, or loaded its coordinator.
     pub fn role_changed_at(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
         self.health.role_changed_at.get(&(broker, tp)).copied().unwrap_or(0)
@@ -406,7 +413,7 @@ impl Ledger {
             state.leader == Some(broker)
                 && state.leader_recovery_state == LeaderRecoveryState::Recovered
                 && self.replica(broker, tp).is_some_and(|replica| replica.leading == Some(state.leader_epoch))
-                && (!self.has_coordinator(tp) || self.health.loaded.get(&(broker, tp)) == Some(&state.leader_epoch))
+                && !self.is_coordinator_loading(tp)
         });
         if leads { self.role_changed_at(broker, tp).max(self.intact_since(broker, tp)) } else { NEVER }
     }

@@ -27,14 +27,16 @@ struct TransactionsEnd {
 }
 
 /// Returns whether the next step of a transaction needs a partition that accepts no writes, because its leader has
-/// the last copy of a batch and that copy is corrupt: the followers cannot get past it, or the log is read-only.
+/// the last copy of a batch and that copy is corrupt: the followers cannot get past it, the log is read-only, or its
+/// coordinator cannot load it (`docs/repair.md`).
 fn waits_for_corrupt_leader(ledger: &Ledger, id: &str) -> bool {
     let decided = ledger.transactions.get(id).filter(|stored| stored.state.prepared().is_some());
     let partitions = decided.into_iter().flat_map(|stored| ledger.partitions_of(stored));
     partitions.chain(ledger.transaction_partition(id)).any(|tp| {
         let is_under_min_isr = ledger.image.partition(tp).is_some_and(|it| it.isr.len() < ledger.effective_min_isr(tp));
         let leader = ledger.image.partition(tp).and_then(|state| ledger.replica(state.leader?, tp));
-        (is_under_min_isr || leader.is_some_and(|leader| !leader.damaged.is_empty())) && ledger.has_permanent_loss(tp)
+        let is_read_only = leader.is_some_and(|leader| !leader.damaged.is_empty());
+        (is_under_min_isr || is_read_only || ledger.is_coordinator_loading(tp)) && ledger.has_permanent_loss(tp)
     })
 }
 
@@ -98,10 +100,13 @@ mod tests {
     use super::*;
     use crate::{
         event::Budget,
-        invariants::fixture::{Fixture, in_sync, orders, producer},
+        invariants::fixture::{Fixture, STATE_PARTITION, in_sync, orders, partition_of, producer},
     };
     use metadata::record::{ConfigResource, Record};
-    use protocol::{ids::Offset, transaction::TransactionResult};
+    use protocol::{
+        ids::Offset,
+        transaction::{TRANSACTION_STATE_TOPIC, TransactionResult},
+    };
     use transactions::metadata::TransactionState::{CompleteAbort, Ongoing, PrepareAbort};
 
     fn ongoing() -> Fixture {
@@ -141,5 +146,25 @@ mod tests {
         assert!(!passes(PrepareAbort, true, "1"));
         assert!(!passes(PrepareAbort, false, "2"));
         assert!(!passes(Ongoing, true, "2"));
+    }
+
+    #[test]
+    fn check_excuses_transaction_only_if_corruption_keeps_its_coordinator_from_loading() {
+        let partition = STATE_PARTITION;
+        let loading = || {
+            let created = Record::Topic { name: TRANSACTION_STATE_TOPIC.into(), topic_id: partition.topic_id };
+            Fixture::new(INVARIANT).cluster().record(created).record(partition_of(partition, &[1, 2, 3]))
+        };
+        let passes = |fixture: Fixture, is_corrupt: bool| {
+            let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
+            let mut fixture = fixture.inject(built).stored(Ongoing, producer(1, 0));
+            if is_corrupt {
+                fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(0) });
+            }
+            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict.is_ok()
+        };
+        assert!(passes(loading(), true));
+        assert!(!passes(loading(), false));
+        assert!(!passes(Fixture::new(INVARIANT).coordinator(TRANSACTION_STATE_TOPIC), true));
     }
 }
