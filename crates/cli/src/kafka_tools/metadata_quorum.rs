@@ -161,7 +161,7 @@ fn remove(options: &ToolOptions) -> Result<(), CliError> {
         let removed = block_on_real(async { config.admin().remove_voter(id, directory_id).await });
         removed.map_err(|error| CliError::new(broker_message(&error)))?;
     }
-    let verb = if options.has("--dry-run") { "DRY RUN of removing " } else { "Removed " };
+    let verb = if options.has("--dry-run") { "DRY RUN of removing" } else { "Removed" };
     println!("{verb} KRaft controller {id} with directory id {directory_id}");
     if options.has("--unregister") && options.has("--dry-run") {
         println!("DRY RUN of unregistering KRaft controller {id}");
