@@ -3,8 +3,8 @@
 //! The rules are those of Kafka's `LeaderEpochFileCache`: both epochs and start offsets increase strictly. The file is
 //! `leader-epoch-checkpoint`, with a version, a count, and a line `<epoch> <start offset>` for each entry.
 //!
-//! gregor puts a checksum into an additional first entry, with the highest possible epoch. Kafka drops that entry,
-//! because the next one conflicts with it.
+//! gregor writes a checksum as the ten-digit epoch of an additional first entry. The next entry has the same start offset,
+//! so Kafka drops it without a warning, as an epoch without records.
 
 use protocol::ids::{LeaderEpoch, Offset};
 use protocol::record_batch::crc32c;
@@ -124,14 +124,13 @@ impl LeaderEpochs {
 
     /// Returns the contents of `leader-epoch-checkpoint`.
     pub fn encode(&self) -> String {
-        if self.entries.is_empty() {
-            return "0\n0\n".to_owned();
-        }
+        let Some(first) = self.entries.first() else { return "0\n0\n".to_owned() };
         let mut text = String::new();
         for EpochEntry { leader_epoch, start_offset } in &self.entries {
             writeln!(text, "{leader_epoch} {start_offset}").expect("writing to a string cannot fail");
         }
-        format!("0\n{}\n{} {}\n{text}", self.entries.len() + 1, i32::MAX, crc32c(text.as_bytes()))
+        let checksum = (1 << 30) | (crc32c(text.as_bytes()) >> 2);
+        format!("0\n{}\n{checksum} {}\n{text}", self.entries.len() + 1, first.start_offset)
     }
 
     /// Parses the contents of `leader-epoch-checkpoint`. Entries that conflict with later ones are dropped, as in
@@ -233,7 +232,7 @@ mod tests {
 
     #[test]
     fn epoch_checkpoint_format_matches_kafka() {
-        let text = "0\n3\n2147483647 1356735991\n0 0\n3 28\n";
+        let text = "0\n3\n1412925821 0\n0 0\n3 28\n";
         assert_eq!(epochs(&[(0, 0), (3, 28)]).encode(), text);
         assert_eq!(LeaderEpochs::parse(text), Ok(epochs(&[(0, 0), (3, 28)])));
         assert_eq!(LeaderEpochs::parse("0\n1\n0 0\n"), Ok(epochs(&[(0, 0)])));

@@ -16,10 +16,10 @@ impl LogLoader {
     pub(super) fn read_epochs(&self) -> Result<Option<LeaderEpochs>, LogError> {
         let path = format!("{}/{EPOCHS_FILE}", self.directory);
         let Some(bytes) = read_if_present(&self.disk, &path)? else { return Ok(None) };
-        let parsed = LeaderEpochs::parse(&String::from_utf8_lossy(&bytes)).ok();
+        let text = String::from_utf8_lossy(&bytes);
         // Kafka writes no checksum, and its cleaner removes the batches that show where an epoch starts.
-        let is_trusted = self.is_from_kafka && !String::from_utf8_lossy(&bytes).contains(&i32::MAX.to_string());
-        let epochs = parsed.filter(|it| {
+        let is_trusted = self.is_from_kafka && text.split_whitespace().nth(2).is_none_or(|epoch| epoch.len() < 10);
+        let epochs = LeaderEpochs::parse(&text).ok().filter(|it| {
             runtime::mutated!("epoch-checkpoint-is-trusted", is_trusted, true) || it.encode().as_bytes() == bytes
         });
         if epochs.is_none() {
