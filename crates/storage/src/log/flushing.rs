@@ -37,10 +37,16 @@ impl Log {
     /// Creates the truncation marker file if the log ends below its checkpointed recovery point. Records appended there
     /// are not durable, although the checkpoint covers them.
     pub(crate) fn mark_if_below_checkpoint(&mut self) -> Result<(), LogError> {
-        match self.log_end_offset() < self.durability.recovery_point_max() {
-            true => self.mark_truncated(self.log_end_offset()),
-            false => Ok(()),
+        if self.log_end_offset() < self.durability.recovery_point_max() {
+            match self.mark_truncated(self.log_end_offset()) {
+                // A node must start on a full disk.
+                Err(error) if error.is_disk_full() => {
+                    tracing::warn!(%error, "failed to create the truncation marker file");
+                }
+                marked => marked?,
+            }
         }
+        Ok(())
     }
 
     /// Whether a power loss could undo the last truncation.
@@ -48,19 +54,16 @@ impl Log {
         self.truncated_segment.is_some_and(|base_offset| self.durability.recovery_point() < base_offset)
     }
 
-    /// Records that the checkpointed recovery point says nothing about the records from `to` on.
+    /// Records that the checkpointed recovery point says nothing about the records from `to` on. No record may be
+    /// removed if this fails, even on a full disk: log recovery would take it for lost.
     pub(super) fn mark_truncated(&mut self, to: Offset) -> Result<(), LogError> {
         let marked = match self.truncated_to {
             Some(old) if old <= to => return Ok(()),
             Some(old) => Marker::Truncated(to).replace(Marker::Truncated(old), &self.disk, &self.directory),
             None => Marker::Truncated(to).create(&self.disk, &self.directory).map(drop),
         };
-        match marked {
-            Ok(()) => self.truncated_to = Some(to),
-            // Truncation must succeed on a full disk.
-            Err(error) if error.is_disk_full() => tracing::warn!(%error, "failed to create the truncation marker file"),
-            Err(error) => return Err(error),
-        }
+        marked?;
+        self.truncated_to = Some(to);
         Ok(())
     }
 

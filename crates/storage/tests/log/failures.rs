@@ -61,6 +61,24 @@ fn log_goes_offline_unchanged_when_full_truncation_fails() {
 }
 
 #[test]
+fn truncation_removes_nothing_without_space_for_its_marker() {
+    for fully in [false, true] {
+        simulated(1, move |disk, device| async move {
+            let mut log = create(&disk, tiny_config()).await;
+            leader_append(&mut log, plain_batch(2, 0), 0).expect("disk is healthy");
+            log.flush().await.expect("disk is healthy");
+            device.set_faults(DiskFaults { no_space: true, ..DiskFaults::default() });
+            let task = if fully { log.truncate_fully_and_start_at(Offset(0)) } else { log.truncate_to(Offset(0)) };
+            assert!(task.is_err() && log.is_offline());
+            device.set_faults(DiskFaults::default());
+            let recovery = RecoveryMode::Unclean { recovery_point: Offset(2) };
+            let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+            assert_eq!((log.log_end_offset(), log.is_damaged()), (Offset(2), false));
+        });
+    }
+}
+
+#[test]
 fn log_goes_offline_after_failed_fsync() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, tiny_config()).await;
