@@ -57,12 +57,11 @@ impl Log {
     /// Records that the checkpointed recovery point says nothing about the records from `to` on. No record may be
     /// removed if this fails, even on a full disk: log recovery would take it for lost.
     pub(super) fn mark_truncated(&mut self, to: Offset) -> Result<(), LogError> {
-        let marked = match self.truncated_to {
+        match self.truncated_to {
             Some(old) if old <= to => return Ok(()),
-            Some(old) => Marker::Truncated(to).replace(Marker::Truncated(old), &self.disk, &self.directory),
-            None => Marker::Truncated(to).create(&self.disk, &self.directory).map(drop),
-        };
-        marked?;
+            Some(old) => Marker::Truncated(to).replace(Marker::Truncated(old), &self.disk, &self.directory)?,
+            None => drop(Marker::Truncated(to).create(&self.disk, &self.directory)?),
+        }
         self.truncated_to = Some(to);
         Ok(())
     }
