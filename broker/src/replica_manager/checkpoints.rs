@@ -184,13 +184,9 @@ impl ReplicaManager {
         has_flushed
     }
 
-    /// Checkpoints all high watermarks (`ReplicaManager.checkpointHighWatermarks`). The values are only hints: they may
-    /// be behind or ahead of the log after a crash.
-    pub async fn checkpoint_high_watermarks(&self) {
-        join_all((0..self.directories.len()).map(|dir_index| self.write_high_watermarks(dir_index))).await;
-    }
-
-    async fn write_high_watermarks(&self, dir_index: usize) {
+    /// Checkpoints the high watermarks of a log directory (`ReplicaManager.checkpointHighWatermarks`). The values are
+    /// only hints: they may be behind or ahead of the log after a crash.
+    pub(super) async fn write_high_watermarks(&self, dir_index: usize) {
         let directory = &self.directories[dir_index];
         if directory.has_failed() {
             return;
@@ -202,11 +198,7 @@ impl ReplicaManager {
         self.fail_on_error(dir_index, written);
     }
 
-    /// Checkpoints the recovery point, log start offset and cleaner offset of every log.
-    pub async fn checkpoint_recovery_points(&self) {
-        join_all((0..self.directories.len()).map(|dir_index| self.write_recovery_points(dir_index))).await;
-    }
-
+    /// Checkpoints the recovery point, log start offset and cleaner offset of every log in a log directory.
     pub(super) async fn write_recovery_points(&self, dir_index: usize) {
         let directory = &self.directories[dir_index];
         if directory.has_failed() {

@@ -303,7 +303,7 @@ fn checkpointed_high_watermark_survives_power_loss() {
         let partition = fixture.await_leader(1).await;
         append(&partition);
         partition.close().unwrap().await.unwrap();
-        fixture.partitions().checkpoint_high_watermarks().await;
+        fixture.partitions().write_high_watermarks(0).await;
         drop(partition);
         fixture.disk.power_loss();
         fixture.start().await;
@@ -346,7 +346,7 @@ fn recreated_topic_does_not_inherit_checkpoints() {
         let old = fixture.await_leader(1).await;
         (0..3).for_each(|_| append(&old));
         fixture.partitions().delete_old_segments(0, true).await;
-        fixture.partitions().checkpoint_high_watermarks().await;
+        fixture.partitions().write_high_watermarks(0).await;
         assert_eq!(old.status().log_start_offset, Offset(3));
         fixture.delete_topic(1);
         fixture.create_topic(2, 1);

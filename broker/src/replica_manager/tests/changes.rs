@@ -45,7 +45,7 @@ fn jobs_visit_only_changed_replicas() {
         assert_eq!(broker.partitions().all().len(), 20);
         broker.partitions().tick();
         broker.partitions().compact_due_logs().await;
-        broker.partitions().checkpoint_recovery_points().await;
+        broker.partitions().write_recovery_points(0).await;
         assert_eq!(visits(&broker, Job::IsrCheck), [tp(1)], "a follower is outside the ISR");
         for job in Job::ALL {
             assert_eq!(visits(&broker, job).len(), 0, "{job:?}");

@@ -73,7 +73,7 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
         assert_eq!(pending_deletions(&fixture), 0);
 
         // After a crash the log is opened before its topic configuration is known.
-        fixture.partitions().checkpoint_recovery_points().await;
+        fixture.partitions().write_recovery_points(0).await;
         drop(partition);
         fixture.disk.power_loss();
         fixture.start().await;

@@ -141,7 +141,7 @@ fn unopenable_log_is_kept_while_partition_has_no_leader() {
         assert_eq!(fixture.directories(), ["orders-0"], "the log may be the only copy");
         assert_eq!(sent_assignments(&mut fixture), [DirectoryId::LOST]);
         assert_eq!(fixture.partitions().without_log().into_iter().collect::<Vec<_>>(), [tp(1)]);
-        fixture.partitions().checkpoint_recovery_points().await;
+        fixture.partitions().write_recovery_points(0).await;
         let disk = Disk::simulated(fixture.disk.clone());
         let points = Checkpoint::read(&disk, storage::checkpoint::RECOVERY_POINT).expect("the checkpoint is readable");
         assert!(points.get("orders", PartitionIndex(0)) > Some(Offset::ZERO), "the log's recovery point is kept");
