@@ -158,8 +158,8 @@ mod tests {
         let passes = |fixture: Fixture, is_corrupt: bool| {
             let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
             let mut fixture = fixture.inject(built).stored(Ongoing, producer(1, 0));
-            if is_corrupt {
-                fixture = fixture.inject(ClusterEvent::Corrupted { broker: 1, partition, offset: Offset(0) });
+            for broker in (1..=3).filter(|_| is_corrupt) {
+                fixture = fixture.inject(ClusterEvent::Corrupted { broker, partition, offset: Offset(0) });
             }
             fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict.is_ok()
         };
