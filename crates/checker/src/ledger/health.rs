@@ -430,7 +430,13 @@ impl Ledger {
     /// Returns the time since which a partition's leader and ISR have been able to commit records, or [`NEVER`].
     pub fn committing_since(&self, tp: TopicPartition) -> u64 {
         let isr = self.image.partition(tp).map(|state| &state.isr[..]).unwrap_or_default();
-        self.writable_since(tp).max(self.health.undisturbed_since(isr)).max(self.waits_for_joining_until(tp))
+        // A follower whose log is read-only holds back the high watermark, until it is repaired or leaves the ISR.
+        let appends_since = |id: &BrokerId| match self.replica(*id, tp) {
+            Some(replica) if !replica.damaged.is_empty() => NEVER,
+            _ => self.health.repaired_at.get(&(*id, tp)).copied().unwrap_or(0),
+        };
+        let since = isr.iter().map(appends_since).fold(self.writable_since(tp), u64::max);
+        since.max(self.health.undisturbed_since(isr)).max(self.waits_for_joining_until(tp))
     }
 
     /// Returns the time until which a disturbed or throttled follower outside the ISR may hold back the high watermark.

@@ -162,8 +162,10 @@ impl Check for GroupsSkipNothing {
 }
 
 /// Returns whether an open transaction starts at `offset`, and has lost the marker or the state that would end it.
+/// If the partition has lost records, it may start earlier: the group counts as having read the offsets that they had.
 fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
-    let mut open = ledger.open_transactions().filter(|(of, open)| *of == tp && open.first_offset() == offset);
+    let holds_back = |first: Offset| first == offset || first < offset && ledger.has_loss(tp);
+    let mut open = ledger.open_transactions().filter(|(of, open)| *of == tp && holds_back(open.first_offset()));
     open.any(|(_, open)| ledger.has_producer_lost_state(open.producer().id))
 }
 

@@ -87,6 +87,8 @@ fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage,
     for &id in &state.replicas {
         let offsets = ledger.replica(id, tp).map(|it| (it.log_start_offset, it.high_watermark, it.log_end_offset));
         let (start, high_watermark, end) = offsets.unwrap_or_default();
+        // A log that restarts at an offset has its high watermark there, without an event.
+        let high_watermark = high_watermark.max(start);
         let (what, position) = match state.isr.contains(&id) {
             false if ledger.is_throttled() || !ledger.image.is_online(state, id) => continue,
             false => ("caught up and joined the ISR", end),

@@ -194,6 +194,13 @@ impl DeletionIsAllowed {
         to: Offset,
     ) -> Option<(u64, u64)> {
         let kept = self.kept.entry(tp).or_default();
+        // A replica that has not yet learnt of an unclean election has other, older records at the same offsets.
+        let is_diverged = |offset: &Offset| {
+            let own = ledger.replica(broker, tp).and_then(|replica| replica.log.at(*offset));
+            let committed = ledger.committed.get(&tp).and_then(|committed| committed.log.at(*offset));
+            own.zip(committed).is_some_and(|(own, committed)| own.leader_epoch < committed.leader_epoch)
+        };
+        let to = kept.range(..to).map(|(offset, _)| *offset).find(is_diverged).unwrap_or(to);
         let rest = kept.split_off(&to);
         let deleted = std::mem::replace(kept, rest);
         let exempt = self.deleted_by_wrong_clock.get(&tp).copied().unwrap_or_default();
