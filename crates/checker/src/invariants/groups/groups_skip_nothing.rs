@@ -162,9 +162,9 @@ impl Check for GroupsSkipNothing {
 }
 
 /// Returns whether an open transaction starts at `offset`, and has lost the marker or the state that would end it.
-/// If the partition has lost records, it may start earlier: the group counts as having read the offsets that they had.
+/// It may start earlier if records in between were lost, because the group counts as having read their offsets.
 fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
-    let holds_back = |first: Offset| first == offset || first < offset && ledger.has_loss(tp);
+    let holds_back = |first: Offset| first == offset || (first.0..offset.0).any(|at| ledger.is_lost(tp, Offset(at)));
     let mut open = ledger.open_transactions().filter(|(of, open)| *of == tp && holds_back(open.first_offset()));
     open.any(|(_, open)| ledger.has_producer_lost_state(open.producer().id))
 }
