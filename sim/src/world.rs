@@ -76,6 +76,8 @@ struct Host {
     is_controller: bool,
     running: bool,
     paused: bool,
+    /// The number of pauses so far, which identifies the current one.
+    pauses: u32,
     stop: Option<sync::ShutdownTrigger>,
     /// The error with which the latest process has exited.
     exit_error: Arc<OnceLock<NodeError>>,
@@ -170,6 +172,7 @@ impl SimCluster {
             is_controller,
             running: false,
             paused: false,
+            pauses: 0,
             stop: None,
             exit_error: Arc::default(),
         };
@@ -305,19 +308,17 @@ impl SimCluster {
         host.is_some_and(|host| simulation::is_running(host.node))
     }
 
-    /// Pauses a process. Returns `false` if it is down or already paused.
-    pub fn pause(&mut self, id: i32) -> bool {
-        let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running && !host.paused) else {
-            return false;
-        };
-        host.paused = true;
+    /// Pauses a process. Returns the number of that pause, or `None` if the process is down or already paused.
+    pub fn pause(&mut self, id: i32) -> Option<u32> {
+        let host = self.hosts.get_mut(&id).filter(|host| host.running && !host.paused)?;
+        (host.paused, host.pauses) = (true, host.pauses + 1);
         simulation::pause(host.node);
-        true
+        Some(host.pauses)
     }
 
-    /// Resumes a paused process.
-    pub fn resume(&mut self, id: i32) {
-        if let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running && host.paused) {
+    /// Ends a pause, unless a restart has ended it.
+    pub fn resume(&mut self, id: i32, pause: u32) {
+        if let Some(host) = self.hosts.get_mut(&id).filter(|host| host.running && host.paused && host.pauses == pause) {
             host.paused = false;
             simulation::resume(host.node);
         }

@@ -68,6 +68,7 @@ impl Runner {
             && !self.expects_transactions_to_end()
             && !self.scenario.group_config_values(&group, "share.isolation.level").is_empty();
         !may_hang
+            && !ledger.is_share_state_rolled_back()
             && !self.offline_partitions().iter().any(|offline| is_needed(&offline.name.topic))
             && !stores.iter().flat_map(|topic| self.partitions(topic)).any(|tp| ledger.has_loss(tp))
     }

@@ -98,8 +98,7 @@ impl Ledger {
     ) -> bool {
         let remains = |id: &&BrokerId| **id != broker && !gone.contains(id);
         let is_intact = |leader: BrokerId, tp| {
-            let replica = self.replica(leader, tp).filter(|replica| !replica.unclean);
-            replica.is_some() && !self.corruption.contains_key(&(leader, tp)) && !at_risk.contains_key(&leader)
+            self.replica(leader, tp).is_some() && !self.others(broker, tp, at_risk).unclean.contains(&leader)
         };
         let is_available = |(tp, state): (TopicPartition, &PartitionImage)| {
             let min_isr = self.current_min_isr(tp).unwrap_or(state.replicas.len()).min(state.replicas.len());
@@ -241,20 +240,42 @@ impl Ledger {
         let Some((state, own)) = self.image.partition(tp).zip(self.replica(broker, tp)) else { return true };
         let is_compacted = self.cleaned(tp).is_some_and(|cleaned| cleaned.has_removals());
         let supplies = |id: BrokerId, batch: &Batch| {
-            let has = |peer: &Replica| {
-                !peer.is_closed
-                    && peer.log.at(batch.base_offset) == Some(batch)
-                    && peer.log_start_offset <= batch.base_offset.max(own.log_start_offset)
-            };
             let is_intact = if is_compacted {
                 self.first_corrupt_offset(id, tp).is_none() && state.isr.contains(&id)
             } else {
                 !self.is_corrupt_at(id, tp, batch.base_offset)
             };
-            self.is_current(id) && self.replica(id, tp).is_some_and(has) && is_intact
+            self.can_supply(id, tp, batch, own) && is_intact
         };
         let mut corrupt = self.corrupt_offsets(broker, tp).filter_map(|offset| own.log.at(offset));
         corrupt.all(|batch| batch.end() <= own.log_start_offset || state.replicas.iter().any(|id| supplies(*id, batch)))
+    }
+
+    /// Returns whether each batch of a replica is intact on a running member of the ISR, on which it also `is_complete`.
+    pub fn has_each_batch(
+        &self,
+        broker: BrokerId,
+        tp: TopicPartition,
+        is_complete: &dyn Fn(BrokerId, Offset) -> bool,
+    ) -> bool {
+        let Some((state, own)) = self.image.partition(tp).zip(self.replica(broker, tp)) else { return true };
+        let supplies = |id: BrokerId, batch: &Batch| {
+            is_complete(id, batch.base_offset)
+                && !self.is_corrupt_at(id, tp, batch.base_offset)
+                && self.can_supply(id, tp, batch, own)
+        };
+        let mut retained = own.log.all().iter().filter(|batch| batch.end() > own.log_start_offset);
+        retained.all(|batch| state.isr.iter().any(|id| supplies(*id, batch)))
+    }
+
+    /// Returns whether a running broker has as much of a batch as the replica `to` needs.
+    fn can_supply(&self, broker: BrokerId, tp: TopicPartition, batch: &Batch, to: &Replica) -> bool {
+        let has = |peer: &Replica| {
+            !peer.is_closed
+                && peer.log.at(batch.base_offset) == Some(batch)
+                && peer.log_start_offset <= batch.base_offset.max(to.log_start_offset)
+        };
+        self.is_current(broker) && self.replica(broker, tp).is_some_and(has)
     }
 
     /// Returns the number of replicas that an acknowledged record is guaranteed to have reached.
@@ -408,6 +429,10 @@ mod tests {
         assert!(!tolerates_loss_of(&crashed(committed()).ledger, 2, &[]));
         let corrupted = ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) };
         assert!(!tolerates_loss_of(&committed().inject(corrupted).ledger, 2, &[]));
+        let (kind, impairs) = ("directory-unreadable", Impairment::Nodes(vec![1]));
+        let lacks_directory =
+            committed().inject(ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs });
+        assert!(!tolerates_loss_of(&lacks_directory.ledger, 2, &[]), "its next start is unclean");
         let at_risk = SortedMap::from([(BrokerId(1), false)]);
         assert!(!committed().ledger.tolerates_loss_of(BrokerId(2), &SortedSet::new(), &at_risk));
     }

@@ -203,10 +203,8 @@ impl Health {
         let of_node = || self.disturbances.iter().filter(|it| it.affects(&[node]));
         // An isolation can also cut off a group of nodes, which may include the controller.
         let is_alone = |it: &Disturbance| self.voters.iter().all(|id| *id == node || !it.affects(&[*id]));
-        // A restart ends a pause early, and so does the end of an earlier one.
-        let may_end = |pause: &Disturbance, other: &Disturbance| {
-            other.id != pause.id && [DOWN, "pause"].contains(&other.kind) && other.until > pause.began_at
-        };
+        // A restart ends a pause early.
+        let may_end = |pause: &Disturbance, other: &Disturbance| other.kind == DOWN && other.until > pause.began_at;
         let lasts =
             |it: &Disturbance| it.until == NEVER && (it.kind != "pause" || !of_node().any(|other| may_end(it, other)));
         let silences = of_node().filter(|it| lasts(it) && SILENCING.contains(&it.kind) && is_alone(it));

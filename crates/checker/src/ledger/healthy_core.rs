@@ -209,6 +209,12 @@ impl Ledger {
                 let ended = self.obstacles.iter_mut().filter(|it| it.id == Some(*id));
                 return ended.for_each(|it| (it.ended_at, it.is_cut) = (now, false));
             }
+            // The new process is not paused, although the fault has not ended yet.
+            ClusterEvent::Started { broker } => {
+                let ended =
+                    self.obstacles.iter_mut().filter(|it| it.kind == "pause" && it.nodes == [BrokerId(*broker)]);
+                return ended.for_each(|it| it.kind = "restart");
+            }
             _ => return,
         };
         let (nodes, links) = match impairs {

@@ -151,10 +151,15 @@ impl Ledger {
         Some(TopicPartition { topic_id: topic.id, partition: partition_for(key, topic.partition_count()) })
     }
 
+    /// Returns whether a restore of the quorum has rolled back `__share_group_state`.
+    pub fn is_share_state_rolled_back(&self) -> bool {
+        self.topic_ids(SHARE_STATE_TOPIC).iter().any(|id| self.is_topic_rolled_back(*id))
+    }
+
     /// Returns whether the faults may have destroyed the stored state of a share partition, or its group's record of it.
     pub fn has_share_lost_state(&self, key: &SharePartitionKey) -> bool {
         self.share_state_partition(&key.to_string()).is_some_and(|tp| self.has_loss(tp))
-            || self.topic_ids(SHARE_STATE_TOPIC).iter().any(|id| self.is_topic_rolled_back(*id))
+            || self.is_share_state_rolled_back()
             || self.has_group_lost_state(&key.group_id)
     }
 }

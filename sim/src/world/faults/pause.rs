@@ -7,8 +7,6 @@ use crate::world::SimCluster;
 pub const KIND: FaultKind = FaultKind { name: "pause", begin, strength: None, max_duration_ms: 8_000 };
 
 fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
-    if !cluster.pause(node) {
-        return Err("the node is not running");
-    }
-    Ok(Fault::on_node(node, format!("pause {node}")).healed_by(move |cluster| cluster.resume(node)))
+    let pause = cluster.pause(node).ok_or("the node is not running")?;
+    Ok(Fault::on_node(node, format!("pause {node}")).healed_by(move |cluster| cluster.resume(node, pause)))
 }
