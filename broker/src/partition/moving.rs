@@ -25,7 +25,7 @@ const FROZEN_WAIT_MAX: Duration = Duration::from_secs(10);
 /// A snapshot of the source log of a move between log directories.
 #[derive(Clone, Debug)]
 pub struct MoveSource {
-    generation: u64,
+    pub(super) generation: u64,
     /// The offsets, leader epochs and damage of the log.
     pub log: LogDescription,
     /// The log's configuration.

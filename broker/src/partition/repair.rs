@@ -1,6 +1,7 @@
 //! A replica's side of the repair of its log: whether it needs one, where the damage is, and the verified reads from
 //! which it and the other replicas rebuild their logs. `docs/repair.md` has the whole design.
 
+use super::moving::MoveSource;
 use super::state::ReplicaRole;
 use super::{Partition, Replica};
 use crate::event::{DirectoryAction, ReplicaEvent};
@@ -44,6 +45,7 @@ impl Replica {
             epochs: self.log.epochs().iter().map(|entry| (entry.leader_epoch, entry.start_offset)).collect(),
             agreed_epoch: self.last_agreed_epoch(),
             compaction: self.log.compaction_state(),
+            first_dirty: self.log.first_dirty_offset(),
         }
     }
 
@@ -210,6 +212,16 @@ impl Partition {
             offset = next;
         }
         self.replica.lock().repair.iter_mut().for_each(|repair| repair.is_located = true);
+    }
+
+    /// Verifies the batches behind the first `offsets` of a damaged range, which have `bytes` bytes on another replica.
+    /// Returns whether the range had more than those.
+    pub async fn verify_behind(&self, offsets: Range<Offset>, bytes: u64, origin: &MoveSource) -> bool {
+        let is_split = {
+            let mut replica = self.replica.lock();
+            replica.log_generation() == origin.generation && replica.log.split_damage(offsets.clone(), bytes)
+        };
+        is_split && self.scrub(offsets.end).await.is_some()
     }
 
     /// Verifies the segment with `offset`, and returns the offset to verify next, if there is one.

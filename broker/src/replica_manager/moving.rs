@@ -293,7 +293,7 @@ impl ReplicaManager {
             progress,
             log,
             is_in_place,
-            position: CopyPosition::default(),
+            position: CopyPosition::at(origin.log.offsets.start),
             peers: None,
             asked_for: None,
         };

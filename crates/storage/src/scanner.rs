@@ -1,8 +1,8 @@
 //! The verifying scan of a segment file, which divides it into intact batches and damaged ranges.
 //!
-//! The scan never searches bytes for a batch, because a producer can put one into a record. After an invalid batch it
-//! continues only where that batch's length or the offset index says that the broker wrote one. To restore a destroyed
-//! length it does search for the next base offset, but the damaged batch's own CRC and records must confirm the result.
+//! The scan never returns a batch that it found by searching, because a producer can put one into a record. After an
+//! invalid batch it continues only where that batch's length, its copy on another replica, or the offset index says that
+//! the broker wrote one. A destroyed length is restored only if the batch's own CRC and records confirm the result.
 
 mod validation;
 
@@ -43,8 +43,8 @@ pub(crate) struct SegmentFacts {
     pub gap_entries: GapEntries,
     /// The positions in the offset index.
     pub indexed: Vec<u64>,
-    /// The bytes that log recovery has rejected, by evidence that it has not kept.
-    pub rejected: Vec<Range<u64>>,
+    /// The damage that earlier scans have found, partly by evidence that they have not kept.
+    pub known: Vec<Damage>,
     /// The leader epochs, which are complete below `synced_below`.
     pub epochs: LeaderEpochs,
     /// Whether they are those of the running log. A checkpoint may be from another time than the segment.
@@ -103,6 +103,20 @@ impl SegmentScanner {
         Ok(self.damaged_header(start)?.map(|(header, _)| header).filter(|header| start + header.size() as u64 == end))
     }
 
+    /// Returns the end offset of an intact batch with which the file seems to end, behind the damaged one at `position`.
+    /// It may be part of a record, so it only shows which offsets the log must not give up without asking.
+    pub fn hidden_end(&mut self, position: u64) -> io::Result<Option<Offset>> {
+        let tail = self.reader.bytes(position.max(self.size.saturating_sub(ONE_BIT_BYTES_MAX))..self.size)?;
+        let mut batches = (0..tail.len()).filter_map(|at| Some((BatchHeader::parse(&tail[at..]).ok()?, &tail[at..])));
+        let Some((last, batch)) = batches.find(|(header, rest)| header.size() == rest.len()) else { return Ok(None) };
+        let SegmentFacts { expected, epochs, .. } = &self.facts;
+        let is_intact = position + (batch.len() as u64) < self.size
+            && validate_header(&last, &BatchConstraints { allow_gaps: true, ..*expected }).is_ok()
+            && epochs.epoch_for(last.base_offset).max(expected.last_epoch) == Some(last.leader_epoch)
+            && check_crc(&last, batch).is_ok();
+        Ok(is_intact.then(|| last.next_offset()))
+    }
+
     /// Returns whether a crash explains damage in bytes that were not synced: the file ends early, or a sector
     /// reads as zeros because it never reached the device (as in `isTornEntry` of etcd's write-ahead log).
     pub fn is_torn(&mut self, damage: &Damage) -> io::Result<bool> {
@@ -144,8 +158,8 @@ impl SegmentScanner {
 
     /// Returns the batch at `position`, or why it is invalid.
     fn verify(&mut self, position: u64, expected: &BatchConstraints) -> io::Result<Result<BatchHeader, String>> {
-        if self.facts.rejected.iter().any(|rejected| rejected.contains(&position)) {
-            return Ok(Err("log recovery has rejected the batch".to_owned()));
+        if self.facts.known.iter().any(|known| known.positions.contains(&position)) {
+            return Ok(Err("an earlier scan has rejected the batch".to_owned()));
         }
         let checked = self.reader.batch(position)?.and_then(|(header, batch)| {
             validate_header(&header, expected)?;
@@ -183,6 +197,9 @@ impl SegmentScanner {
 
     /// Returns the position and the base offset of the first intact batch after the invalid one at `position`.
     fn next_intact(&mut self, mut position: u64) -> io::Result<Option<(u64, Offset)>> {
+        if let Some(known) = self.facts.known.iter().find(|known| known.positions.contains(&position)) {
+            return Ok(Some((known.positions.end, known.offsets.end)).filter(|(end, _)| *end < self.size));
+        }
         let expected = BatchConstraints { allow_gaps: true, ..self.facts.expected };
         // Where the skipped batches end, by their offset ranges and by their record counts, if all are known.
         let mut ends = Some([expected.offset; 2]);

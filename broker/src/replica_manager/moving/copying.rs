@@ -9,8 +9,8 @@ use crate::partition::moving::MoveSource;
 use crate::partition::repair::Repair;
 use crate::replica_manager::{ReplicaManager, peers::Peers, repairs::RETRY_BACKOFF};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
-use protocol::internal::{CompactionState, LogDescription, RepairStatus};
-use protocol::record_batch::BatchHeader;
+use protocol::internal::{CompactionState, LogDescription, RepairStatus, ReplicaReadResponse};
+use protocol::record_batch::{BatchHeader, batches};
 use runtime::{mutated, rand, sometimes, time};
 use std::ops::Range;
 use storage::{Log, directory, log::hole_batch};
@@ -63,7 +63,7 @@ impl FutureLog<'_> {
             // Retention and DeleteRecords may overtake the copy.
             let start = mutated!("deletion-aborts-move", own.log.offsets.start, self.origin.log.offsets.start);
             if self.position.offset <= start {
-                self.position = CopyPosition { offset: start, compaction: None };
+                self.position = CopyPosition::at(start);
             }
             if self.position.offset >= target {
                 return self.start_at(self.position.offset).await;
@@ -105,8 +105,23 @@ impl FutureLog<'_> {
         let has_all_sources = repair.outdated_by.is_none() && self.peers.as_ref().is_some_and(|it| it.is_complete);
         let accepts_loss = repair.accepts_loss && has_all_sources;
         let (from, plan) = (self.position.offset, CopyPlan { sources: &sources, offsets, accepts_loss });
-        let (source, to) = match plan.next_step(self.position) {
-            Step::Copy(source, to) => (source, to),
+        let (source, chunk) = match plan.next_step(self.position) {
+            Step::Copy(source, to) => {
+                self.partition.set_repair_status(RepairStatus::Rebuilding);
+                let Some(chunk) = self.read(source, from..to, &own.log).await else {
+                    time::sleep(POLL_INTERVAL).await;
+                    return Ok(None);
+                };
+                (source, chunk)
+            }
+            Step::Join => {
+                let Some(found) = self.read_joinable(&plan, &own.log).await else {
+                    return Ok(Some(RepairStatus::NoIntactCopy));
+                };
+                self.partition.set_repair_status(RepairStatus::Rebuilding);
+                found
+            }
+            Step::Skip(_) | Step::Wait if self.verify_hidden_batches(&sources, &own.log).await => return Ok(None),
             // A replica may have started since the copy began.
             Step::Skip(_) if self.asked_for != Some(from) => {
                 (self.asked_for, self.peers) = (Some(from), None);
@@ -116,26 +131,71 @@ impl FutureLog<'_> {
             Step::Restart => return Err(MoveError::Changed),
             Step::Wait => return Ok(Some(RepairStatus::NoIntactCopy)),
         };
-        self.partition.set_repair_status(RepairStatus::Rebuilding);
-        let chunk = match self.peers.as_mut().filter(|_| source.broker != local) {
-            Some(peers) => peers.read(source.broker, tp, from..to).await,
-            None => self.partition.read_for_copy(from..to).await.ok(),
-        };
-        // The source may have changed since it was chosen. If so, the next step knows.
-        let chunk = chunk.filter(|chunk| {
-            let read = self.source(source.broker, &chunk.log, &own.log);
-            from < chunk.next_offset
-                && Some(chunk.next_offset) <= read.end_from(from)
-                && read.compaction == source.compaction
-        });
-        let Some(chunk) = chunk else {
-            time::sleep(POLL_INTERVAL).await;
-            return Ok(None);
-        };
         sometimes!(source.broker != local, "a future log copied records from another replica");
         let compaction = self.position.continued_from(source).unwrap_or_else(|| self.joined(source.compaction));
+        self.position.first_dirty = self.position.first_dirty.min(source.first_dirty).min(chunk.log.first_dirty);
         self.append(&chunk.records, chunk.next_offset, compaction).await?;
         Ok(None)
+    }
+
+    /// Reads one chunk of `offsets`. Returns `None` if the source has failed or changed, which the next step then knows.
+    async fn read(
+        &mut self,
+        source: &Source,
+        offsets: Range<Offset>,
+        own: &LogDescription,
+    ) -> Option<ReplicaReadResponse> {
+        let (from, to) = (offsets.start, source.end_from(offsets.start)?.min(offsets.end));
+        let chunk = match self.peers.as_mut().filter(|_| source.broker != self.manager.context.local) {
+            Some(peers) => peers.read(source.broker, self.partition.id(), from..to).await?,
+            None => self.partition.read_for_copy(from..to).await.ok()?,
+        };
+        let now = self.source(source.broker, &chunk.log, own);
+        let is_supplied = from < chunk.next_offset && Some(chunk.next_offset) <= now.end_from(from);
+        (is_supplied && now.compaction == source.compaction).then_some(chunk)
+    }
+
+    /// Reads from each source, and returns the batches that continue the copy best: a whole chunk of the log that is
+    /// cleaned furthest, which leaves the most choices for the rest, or else the longest part of one.
+    async fn read_joinable<'a>(
+        &mut self,
+        plan: &CopyPlan<'a>,
+        own: &LogDescription,
+    ) -> Option<(&'a Source, ReplicaReadResponse)> {
+        let (from, mut found) = (self.position.offset, Vec::new());
+        let open: Vec<Offset> = self.log.producers().open_transactions().map(|open| open.first_offset).collect();
+        for source in plan.sources {
+            let Some(mut chunk) = self.read(source, from..plan.offsets.end, own).await else { continue };
+            // A log keeps a marker for as long as it has a batch of that transaction.
+            let mut has_markers = true;
+            for &first in &open {
+                has_markers = has_markers
+                    && self.read(source, first..first.plus(1), own).await.is_some_and(|it| !it.records.is_empty());
+            }
+            let headers: Vec<BatchHeader> = batches(&chunk.records).flatten().map(|(header, _)| header).collect();
+            let end = self.position.joinable_end(source, &headers, chunk.next_offset, has_markers);
+            let rank = ((end == chunk.next_offset).then_some(source.first_dirty), end);
+            chunk.records.truncate(headers.iter().filter(|it| it.base_offset < end).map(BatchHeader::size).sum());
+            found.extend((end > from).then_some((rank, source, ReplicaReadResponse { next_offset: end, ..chunk })));
+        }
+        found.into_iter().max_by_key(|(rank, ..)| *rank).map(|(_, source, chunk)| (source, chunk))
+    }
+
+    /// Looks for intact batches behind a destroyed header of the own log, and returns whether it has learned anything.
+    /// Until compaction changes a batch, it has the same size on every replica, which shows where the next one starts.
+    async fn verify_hidden_batches(&mut self, sources: &[Source], own: &LogDescription) -> bool {
+        for damage in own.damage.iter().filter(|damage| own.compaction.compacted_below <= damage.start) {
+            let same = sources.iter().filter(|source| source.compaction.compacted_below <= damage.start);
+            if let Some(source) = same.max_by_key(|source| source.end_from(damage.start))
+                && source.end_from(damage.start) < Some(damage.end)
+                && let Some(ReplicaReadResponse { records, next_offset, .. }) =
+                    self.read(source, damage.clone(), own).await
+                && self.partition.verify_behind(damage.start..next_offset, records.len() as u64, self.origin).await
+            {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns the logs to copy from. An outdated log must afterwards continue from the leader's, so it takes only that.
@@ -176,7 +236,7 @@ impl FutureLog<'_> {
         let next = if records.is_empty() { next } else { self.log.log_end_offset() };
         self.log.release_transactions(self.partition.status().high_watermark);
         self.manager.context.throttles.moves.record(records.len() as u64, monotonic_now());
-        self.position = CopyPosition { offset: next, compaction: Some(compaction) };
+        (self.position.offset, self.position.compaction) = (next, Some(compaction));
         Ok(())
     }
 

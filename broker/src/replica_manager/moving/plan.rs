@@ -6,6 +6,7 @@
 
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use protocol::internal::{CompactionState, LogDescription};
+use protocol::record_batch::BatchHeader;
 use std::ops::Range;
 
 /// A replica that a future log can copy from.
@@ -15,6 +16,8 @@ pub struct Source {
     /// The ranges that it can supply, in ascending order.
     pub ranges: Vec<Range<Offset>>,
     pub compaction: CompactionState,
+    /// See [`LogDescription::first_dirty`].
+    pub first_dirty: Offset,
 }
 
 #[instrumentation::mutate]
@@ -42,7 +45,8 @@ impl Source {
         let starts = [offsets.start].into_iter().chain(log.damage.iter().map(|damage| damage.end));
         let ends = log.damage.iter().map(|damage| damage.start).chain([offsets.end]);
         let ranges = starts.zip(ends).map(|(start, end)| start.max(offsets.start)..end.min(offsets.end));
-        Self { broker, ranges: ranges.filter(|range| !range.is_empty()).collect(), compaction: log.compaction }
+        let ranges = ranges.filter(|range| !range.is_empty()).collect();
+        Self { broker, ranges, compaction: log.compaction, first_dirty: log.first_dirty.min(offsets.end) }
     }
 
     /// Returns the end of the range that has `offset`, if any.
@@ -72,21 +76,52 @@ fn common_end(one: &LogDescription, other: &LogDescription) -> Offset {
 }
 
 /// How far a future log is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CopyPosition {
     /// The next offset to copy.
     pub offset: Offset,
     /// What the copied part lacks, or `None` if nothing is copied yet.
     pub compaction: Option<CompactionState>,
+    /// The lowest first dirty offset of the logs that it has copied from.
+    pub first_dirty: Offset,
 }
 
 #[instrumentation::mutate]
 impl CopyPosition {
+    /// Returns the position of an empty copy.
+    pub fn at(offset: Offset) -> Self {
+        Self { offset, compaction: None, first_dirty: Offset(i64::MAX) }
+    }
+
     /// Returns the state of the copy once it continues from `source`, or `None` if it must not.
     pub fn continued_from(&self, source: &Source) -> Option<CompactionState> {
         let own = self.compaction.unwrap_or_default();
         let continued = own.continued_from(source.compaction, self.offset, self.compaction.is_none());
         instrumentation::mutated!("repair-keeps-compacted-prefix", continued, continued.or(Some(own)))
+    }
+
+    /// Returns the offset up to which the copy can take `batches`, which `source` has from here up to `end`.
+    ///
+    /// Any offset that the source lacks may be an expired tombstone or marker. That does no harm if the cleaners of the
+    /// copied parts have passed it, and the source `has_markers` for the transactions that are open in the copy.
+    pub fn joinable_end(&self, source: &Source, batches: &[BatchHeader], end: Offset, has_markers: bool) -> Offset {
+        let applied = if has_markers { self.first_dirty } else { Offset::ZERO };
+        if self.continued_from(source).is_some() || end.min(source.compaction.expiry.below) <= applied {
+            return end;
+        }
+        let mut offset = self.offset;
+        for batch in batches {
+            let lacks_records = batch.base_offset > offset || batch.record_count <= batch.last_offset_delta;
+            if instrumentation::mutated!(
+                "repair-joins-no-batches",
+                lacks_records && batch.next_offset() > applied,
+                true
+            ) {
+                break;
+            }
+            offset = batch.next_offset();
+        }
+        offset
     }
 }
 
@@ -99,6 +134,8 @@ pub enum Step<'a> {
     Skip(Offset),
     /// Start again, because another choice of sources leads to a complete copy.
     Restart,
+    /// Each offset has a source, but only their batches show which can be joined ([`CopyPosition::joinable_end`]).
+    Join,
     /// No complete copy is possible with these sources.
     Wait,
 }
@@ -119,11 +156,13 @@ impl<'a> CopyPlan<'a> {
         if let Some((source, to)) = self.first_of_complete_copy(copy) {
             return Step::Copy(source, to);
         }
-        if self.first_of_complete_copy(CopyPosition { offset: self.offsets.start, compaction: None }).is_some() {
+        if self.first_of_complete_copy(CopyPosition::at(self.offsets.start)).is_some() {
             return Step::Restart;
         }
         if !instrumentation::mutated!("repair-accepts-hole", self.accepts_loss, true) {
-            return Step::Wait;
+            let further = |at: &Offset| self.sources.iter().find_map(|source| source.end_from(*at));
+            let has_all = std::iter::successors(Some(copy.offset), further).any(|at| at >= self.offsets.end);
+            return if has_all { Step::Join } else { Step::Wait };
         }
         let mut to = self.offsets.end;
         for source in self.sources {
@@ -156,7 +195,7 @@ impl<'a> CopyPlan<'a> {
             let back = cheapest
                 .and_then(|it| it.first_from(copy.offset.max(it.compaction.expiry.below).max(state.expiry.below)));
             let offset = back.filter(|back| *back > copy.offset).map_or(end, |back| back.min(end));
-            Some((source, CopyPosition { offset, compaction: Some(state) }))
+            Some((source, CopyPosition { offset, compaction: Some(state), ..copy }))
         })
     }
 }

@@ -190,16 +190,35 @@ fn flipped_bits_on_one_replica_lose_no_record_after_clean_stop() {
     flip_every_field("flips-clean", |nodes| assert!(nodes.cluster(&["stop"]).status.success()), false);
 }
 
+fn kill_all(nodes: &TestCluster) {
+    let pid = |node| fs::read_to_string(nodes.folder.join(format!("node-{node}/pid"))).expect("the node has run");
+    let pids = [1, 2, 3].map(|node| rustix::process::Pid::from_raw(pid(node).trim().parse().unwrap()).unwrap());
+    // No node may see another one die, or the last would be the only in-sync replica.
+    pids.iter().for_each(|pid| rustix::process::kill_process(*pid, rustix::process::Signal::STOP).unwrap());
+    ["1", "2", "3"].iter().for_each(|node| assert!(nodes.cluster(&["kill", node]).status.success()));
+}
+
 #[test]
 fn flipped_bits_on_one_replica_lose_no_record_after_crash_of_all() {
-    let kill_all = |nodes: &TestCluster| {
-        let pid = |node| fs::read_to_string(nodes.folder.join(format!("node-{node}/pid"))).expect("the node has run");
-        let pids = [1, 2, 3].map(|node| rustix::process::Pid::from_raw(pid(node).trim().parse().unwrap()).unwrap());
-        // No node may see another one die, or the last would be the only in-sync replica.
-        pids.iter().for_each(|pid| rustix::process::kill_process(*pid, rustix::process::Signal::STOP).unwrap());
-        ["1", "2", "3"].iter().for_each(|node| assert!(nodes.cluster(&["kill", node]).status.success()));
-    };
     flip_every_field("flips-crash", kill_all, true);
+}
+
+#[test]
+fn replicas_with_different_destroyed_headers_repair_each_other_after_crash_of_all() {
+    let nodes = TestCluster::start("headers", 3);
+    nodes.ok("topic create orders -p 1");
+    let lines = ["a\n", "b\n", "c\n", "d\n", "e\n", "f\n"];
+    lines.iter().for_each(|line| nodes.produce("orders", line));
+    kill_all(&nodes);
+    for node in 1..=3 {
+        let path = &files_with(&nodes.folder.join(format!("node-{node}/data/orders-0")), ".log")[0];
+        let mut bytes = fs::read(path).expect("the file is readable");
+        bytes.chunks_mut(path.metadata().unwrap().len() as usize / lines.len()).nth(node).unwrap().fill(0xa5);
+        fs::write(path, bytes).expect("the file is written");
+    }
+    nodes.cluster(&["start"]);
+    nodes.produce("orders", "g\n");
+    assert_eq!(nodes.ok("consume orders --from-beginning --exit"), lines.concat() + "g\n");
 }
 
 #[test]

@@ -70,8 +70,7 @@ pub struct SegmentScrub {
     gap_index: GapIndex,
     /// The positions in the offset index, unless they are in its file.
     indexed: Option<Vec<u64>>,
-    /// The bytes that are already known to be damaged.
-    damaged: Vec<Range<u64>>,
+    known: Vec<Damage>,
     epochs: LeaderEpochs,
 }
 
@@ -93,7 +92,7 @@ impl SegmentScrub {
         let Range { start, end } = self.offsets;
         let mut indexed =
             self.indexed.unwrap_or_else(|| OffsetIndex::read_positions(&self.disk, &format!("{}.index", self.stem)));
-        indexed.extend(self.damaged.iter().map(|damaged| damaged.end));
+        indexed.extend(self.known.iter().map(|damage| damage.positions.end));
         indexed.sort_unstable();
         let facts = SegmentFacts {
             expected: BatchConstraints::at_start(start, Some(end), self.has_gaps),
@@ -101,7 +100,7 @@ impl SegmentScrub {
             indexed,
             epochs: self.epochs,
             are_epochs_current: true,
-            rejected: self.damaged,
+            known: self.known,
             synced_below: end,
             following: None,
         };
@@ -199,7 +198,7 @@ impl Log {
             ends_with_batch: !self.gaps || segment.check_intact(segment.end_offset.plus(-1)).is_err(),
             gap_index: segment.gap_index.clone(),
             indexed: segment.offset_index.positions(),
-            damaged: segment.damage.iter().map(|damage| damage.positions.clone()).collect(),
+            known: segment.damage.clone(),
             epochs: self.epochs.clone(),
         })
     }
@@ -209,6 +208,16 @@ impl Log {
         if let Some(segment) = self.segments.iter_mut().find(|segment| segment.base_offset == scrubbed.offsets.start) {
             segment.set_damage(scrubbed.damage);
         }
+    }
+
+    /// Ends a damaged range after its first `offsets`, which have `bytes` bytes, so that the next scrub verifies the
+    /// batches that a destroyed header hides. Returns whether there are any.
+    pub fn split_damage(&mut self, offsets: Range<Offset>, bytes: u64) -> bool {
+        let mut all = self.segments.iter_mut().flat_map(|segment| &mut segment.damage);
+        let is_longer = |it: &Damage| offsets.end < it.offsets.end && it.positions.start + bytes < it.positions.end;
+        let Some(damage) = all.find(|it| it.offsets.start == offsets.start && is_longer(it)) else { return false };
+        (damage.offsets.end, damage.positions.end) = (offsets.end, damage.positions.start + bytes);
+        true
     }
 
     /// Reads batches for another log: those from the start of `offsets` on, or else the first one after them, which

@@ -133,7 +133,7 @@ impl LogLoader {
             indexed: OffsetIndex::read_positions(&self.disk, &segment.path("index")),
             epochs: stored.cloned().unwrap_or_default(),
             are_epochs_current: false,
-            rejected: Vec::new(),
+            known: Vec::new(),
             synced_below: self.synced_below,
             following: next.map(|next| self.first_header(next)).transpose()?.flatten(),
         };
@@ -207,7 +207,8 @@ impl LogLoader {
             tracing::error!(path, position = segment.size, reason, "log corruption detected");
             let epoch = scanner.only_batch(&damage).map_err(failed)?.map(|header| header.leader_epoch);
             skipped.may_start_epoch |= epoch.is_none() || epoch != self.epochs.latest().map(|entry| entry.leader_epoch);
-            self.hides_tail = ends_log && !self.is_clean && epoch.is_none() && !damage.positions.is_empty();
+            let is_end_unknown = ends_log && damage.offsets.end == self.synced_end();
+            self.hides_tail = is_end_unknown && !self.is_clean && epoch.is_none() && !damage.positions.is_empty();
             segment.push_damage(damage);
         };
         if let (Ok(written_at), true) = (written_at, is_rewritten) {
@@ -217,10 +218,14 @@ impl LogLoader {
         Ok(is_torn)
     }
 
-    /// Returns whether `damage` is a torn write. If it ends the log, it gets the offsets that were synced.
+    /// Returns whether `damage` is a torn write. If it ends the log, it gets the offsets that were synced, or
+    /// that it hides.
     fn is_torn(&self, scanner: &mut SegmentScanner, damage: &mut Damage, ends_log: bool) -> std::io::Result<bool> {
         if ends_log {
-            damage.offsets.end = self.synced_end();
+            damage.offsets.end = scanner.hidden_end(damage.positions.start)?.unwrap_or(Offset::ZERO);
+            if self.is_clean || damage.offsets.end <= self.synced_end() || scanner.is_torn(damage)? {
+                damage.offsets.end = self.synced_end();
+            }
             return Ok(damage.offsets.is_empty());
         }
         let is_torn = damage.offsets.start >= self.synced_below && scanner.is_torn(damage)?;

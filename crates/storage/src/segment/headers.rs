@@ -46,8 +46,8 @@ impl HeaderIterator {
     /// # Errors
     /// `Corrupt` if the header is invalid or the batch is incomplete.
     pub fn next(&mut self) -> Result<Option<(BatchHeader, u64)>, LogError> {
-        let damage = self.damage.iter().find(|damage| damage.positions.contains(&self.position));
-        let position = damage.map_or(self.position, |damage| damage.positions.end);
+        let skip = |at, damage: &Damage| if damage.positions.contains(&at) { damage.positions.end } else { at };
+        let position = self.damage.iter().fold(self.position, skip);
         if position >= self.end {
             return Ok(None);
         }

@@ -219,6 +219,35 @@ fn destroyed_length_hides_no_batch_above_recovery_point() {
 }
 
 #[test]
+fn destroyed_headers_keep_log_end_and_sizes_of_their_copies_lead_to_later_batches() {
+    with_logs(6, |original| async move {
+        assert!(
+            original.device.corrupt(&segments(&original.device)[2].replace(".log", ".index"), FileCorruption::Remove)
+        );
+        // Any of the batches 12 to 16, of which the last segment has one more.
+        for (mask, when) in
+            (1..32).flat_map(|mask| [(mask, When::BelowRecoveryPoint), (mask, When::AboveRecoveryPoint)])
+        {
+            let (mut bytes, case) = (original.segment(2), format!("{mask:b}, {when:?}, gaps: {}", original.has_gaps));
+            let destroyed: Vec<usize> = (12..17).filter(|batch| mask >> (batch - 12) & 1 == 1).collect();
+            destroyed.iter().for_each(|batch| bytes[(batch - 12) * BATCH_BYTES..][..70].fill(0xa5));
+            original.check(when, 2, Some(&bytes), 6, &case).await;
+            let (mut log, _) = original.open_damaged(when, 2, Some(&bytes)).await;
+            let offsets =
+                |batch: &usize| original.offsets_of(*batch..18).start..original.model.batches[*batch].0.next_offset();
+            for batch in &destroyed {
+                assert!(log.split_damage(offsets(batch), BATCH_BYTES as u64), "{case}");
+                scrub(&mut log);
+            }
+            assert_eq!(log.damage(), Vec::from_iter(destroyed.iter().map(offsets)), "{case}");
+            if !original.has_gaps {
+                original.check_reads(&mut log, &original.model, &case);
+            }
+        }
+    });
+}
+
+#[test]
 fn log_stays_writable_when_recovery_finds_damage_before_producer_snapshot() {
     with_logs(3, |original| async move {
         let (segment, bytes) = original.flipped(4, 9 * 8);

@@ -1,6 +1,8 @@
 //! Explores every repair of three replicas of a log of three batches: a value, its tombstone, and another key. Each
 //! replica has any degree of compaction and any placement of damage, and may crash before any step.
 
+mod join;
+
 use super::*;
 use collections::SortedSet;
 use protocol::internal::Expiry;
@@ -67,17 +69,20 @@ impl Cluster {
     /// Returns the cluster after the next step of a replica's repair, or `None` if that has to wait.
     fn step(mut self, local: usize, accepts_loss: bool) -> Option<Self> {
         self.logs[local].is_located = true;
-        let (_, mut position, mut slots) = self.copy.take().unwrap_or_default();
+        let (_, mut position, mut slots) =
+            self.copy.take().unwrap_or((local, CopyPosition::at(Offset(0)), [Absent; 3]));
         let (own, id, at) = (self.logs[local].describe(), |index| BrokerId(index as i32), position.offset.0 as usize);
         let peers = (0..3)
             .filter(|peer| *peer != local)
             .map(|peer| Source::peer(id(peer), &self.logs[peer].describe(), &own, None));
         let sources: Vec<Source> = [Source::own(id(local), &own)].into_iter().chain(peers).collect();
         match (CopyPlan { sources: &sources, offsets: own.offsets.clone(), accepts_loss }).next_step(position) {
-            Step::Wait => return None,
+            // These logs have no batch below an expired tombstone. Those of `join` do.
+            Step::Wait | Step::Join => return None,
             Step::Restart => return Some(self),
             Step::Skip(to) => {
-                position = CopyPosition { offset: to, compaction: position.compaction.or(Some(own.compaction)) }
+                position =
+                    CopyPosition { offset: to, compaction: position.compaction.or(Some(own.compaction)), ..position }
             }
             Step::Copy(source, to) => {
                 assert!(position.offset < to && to <= own.offsets.end);
@@ -87,7 +92,11 @@ impl Cluster {
                 } else {
                     slots[at] = log.slots[at];
                     let compaction = position.continued_from(source).or(accepts_loss.then_some(source.compaction));
-                    position = CopyPosition { offset: position.offset.plus(1), compaction: Some(compaction.unwrap()) };
+                    position = CopyPosition {
+                        offset: position.offset.plus(1),
+                        compaction: Some(compaction.unwrap()),
+                        ..position
+                    };
                 }
             }
         }
@@ -170,30 +179,6 @@ fn repair_needs_no_operator_when_each_record_is_intact_somewhere() {
         let is_complete = cluster.has_intact(2) && (has_deletion || cluster.has_intact(0) && cluster.has_intact(1));
         assert_eq!(cluster.repair(false).is_some(), is_complete, "{cluster:?}");
     }
-}
-
-/// The logs above keep no batch below an expired tombstone. These keep up to three, and so show the limit of a repair:
-/// replicas with one and the same expiry supply a prefix, and the rest needs replicas that have let nothing of it expire.
-#[test]
-fn repair_waits_exactly_when_it_would_join_logs_below_different_expired_tombstones() {
-    let replicas = |id: u64| -> Vec<Source> {
-        let expiries = [(0, 0), (2, id), (3, id), (3, 9)].map(|(below, id)| Expiry { below: Offset(below), id });
-        let logs = expiries.into_iter().flat_map(|expiry| with_any_damage([Intact; 3], 3, expiry));
-        logs.map(|log| Source::own(BrokerId(id as i32), &Log { is_located: true, ..log }.describe())).collect()
-    };
-    let ([first, second, third], mut waits_with_all_batches) = ([1, 2, 3].map(replicas), false);
-    let pairs = first.iter().flat_map(|one| second.iter().map(move |two| (one, two)));
-    for sources in pairs.flat_map(|(one, two)| third.iter().map(move |three| [one, two, three].map(Source::clone))) {
-        let intact = |at| sources.iter().filter(move |it| it.end_from(Offset(at)).is_some());
-        let is_complete = sources.iter().any(|start| {
-            let mut rest = (0..3).skip_while(|at| intact(*at).any(|it| it.compaction == start.compaction));
-            rest.all(|at| intact(at).any(|it| it.compaction.expiry.below <= Offset(at)))
-        });
-        let plan = CopyPlan { sources: &sources, offsets: Offset(0)..Offset(3), accepts_loss: false };
-        assert_eq!(plan.next_step(CopyPosition::default()) != Step::Wait, is_complete, "{sources:?}");
-        waits_with_all_batches |= !is_complete && (0..3).all(|at| intact(at).next().is_some());
-    }
-    assert!(waits_with_all_batches);
 }
 
 #[test]
