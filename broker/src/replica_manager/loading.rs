@@ -34,7 +34,7 @@ use runtime::{mutated, reachable, sometimes, task};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use storage::directory::{MetaProperties, SubdirectoryKind};
+use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
 use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, checkpoint, directory};
 
 /// The name of the metadata log, which belongs to the controller of a combined node and may be in a log directory
@@ -117,8 +117,7 @@ pub enum LogDirLoadError {
 /// An open log directory and the state of its last shutdown.
 struct OpenedDirectory {
     directory: LogDirectory,
-    clean: bool,
-    broker_epoch: Option<BrokerEpoch>,
+    shutdown: Option<CleanShutdown>,
 }
 
 impl ReplicaManager {
@@ -157,10 +156,10 @@ impl ReplicaManager {
             jobs: JobLists::default(),
         });
         let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), SortedSet::new());
-        let mut proof = opened[0].broker_epoch.filter(|_| offline.is_empty());
+        let mut proof = opened[0].shutdown.and_then(|shutdown| shutdown.broker_epoch).filter(|_| offline.is_empty());
         for (number, opened) in opened.iter().enumerate() {
             let loaded = load_logs(&config, &context, number, opened, &mut logs, &mut interrupted).await;
-            proof = proof.filter(|epoch| opened.clean && loaded.is_ok() && opened.broker_epoch == Some(*epoch));
+            proof = proof.filter(|_| loaded.is_ok() && opened.shutdown == Some(CleanShutdown { broker_epoch: proof }));
             match loaded {
                 Ok(corrupt) => corrupt_logs.extend(corrupt),
                 Err(cause) => fail_during_load(number, opened, cause, &mut logs),
@@ -294,8 +293,7 @@ async fn open_directory(
         elections: Arc::new(Semaphore::new(super::DISK_CONCURRENCY)),
         _lock: lock,
     };
-    let broker_epoch = shutdown.and_then(|shutdown| shutdown.broker_epoch);
-    Ok(Ok(OpenedDirectory { directory, clean: shutdown.is_some(), broker_epoch }))
+    Ok(Ok(OpenedDirectory { directory, shutdown }))
 }
 
 /// Opens every log of a directory, each in its own task so that recovery uses several processors. Returns the logs that
@@ -319,7 +317,7 @@ async fn load_logs(
             SubdirectoryKind::Log { topic, .. } if topic == METADATA_LOG || directory::is_without_log(disk, &name) => {}
             SubdirectoryKind::Log { topic, partition } => {
                 let recovery_point = checkpoints.recovery_points.get(&topic, partition).unwrap_or(Offset::ZERO);
-                let is_clean = opened.clean && !directory::needs_recovery(disk, &name, recovery_point);
+                let is_clean = opened.shutdown.is_some() && !directory::needs_recovery(disk, &name, recovery_point);
                 let recovery = match is_clean {
                     true => RecoveryMode::Clean,
                     false => RecoveryMode::Unclean { recovery_point },
@@ -330,16 +328,14 @@ async fn load_logs(
                 let (defaults, context, disk) = (defaults.clone(), context.clone(), disk.clone());
                 loading.push(async move {
                     let path = name.clone();
-                    let location = LogLocation { name, topic, partition, number };
                     let opened = task::spawn("log-loading", async move {
-                        let log = open_log(&defaults, &disk, &location, recovery, (start, cleaned)).await;
-                        log.map(|log| location.to_partition(log, high_watermark, context))
-                            .map_err(|error| (location.name, error))
+                        let log = open_log(&defaults, &disk, &path, recovery, (start, cleaned)).await?;
+                        Ok(Partition::new(log.topic_partition(), topic.into(), number, log, high_watermark, context))
                     });
-                    opened.await.unwrap_or_else(|error| {
-                        let reason = error.to_string();
-                        Err((path.clone(), LogError::Malformed { path, reason }))
-                    })
+                    let opened = opened
+                        .await
+                        .map_err(|error| LogError::Malformed { path: name.clone(), reason: error.to_string() });
+                    opened.flatten().map_err(|error| (name, error))
                 });
             }
             SubdirectoryKind::Deleted => directory::remove(disk, &name)?,
@@ -363,7 +359,7 @@ async fn load_logs(
     // Counted last, because log recovery adds some.
     let strays = directory::list(disk)?.into_iter().filter(|(_, kind)| *kind == SubdirectoryKind::Stray);
     opened.directory.strays.store(strays.count(), Ordering::Relaxed);
-    if opened.clean {
+    if opened.shutdown.is_some() {
         let local_logs = found.iter().filter(|partition| partition.directory() == number);
         corrupt_logs.extend(incomplete_logs(local_logs, &checkpoints.recovery_points));
     }
@@ -477,21 +473,6 @@ fn supersedes(log: &Partition, other: &Partition) -> bool {
     log.topic() == other.topic() && mutated!("newer-duplicate-wins", has_all, !inner.is_more_complete_than(&outer))
 }
 
-/// The location of a log: its directory name, its partition and the index of its log directory.
-struct LogLocation {
-    name: String,
-    topic: String,
-    partition: PartitionIndex,
-    number: usize,
-}
-
-impl LogLocation {
-    fn to_partition(&self, log: Log, high_watermark: Option<Offset>, context: Arc<ReplicaContext>) -> Arc<Partition> {
-        let tp = log.topic_partition();
-        Partition::new(tp, self.topic.as_str().into(), self.number, log, high_watermark, context)
-    }
-}
-
 /// Returns the broker's defaults, which apply to a loaded log until the metadata provides its topic's configuration.
 fn default_log_config(properties: &Properties) -> LogConfig {
     log_config(&TopicConfig::resolve(&Image::default(), properties, ""))
@@ -500,21 +481,17 @@ fn default_log_config(properties: &Properties) -> LogConfig {
 async fn open_log(
     defaults: &LogConfig,
     disk: &Disk,
-    location: &LogLocation,
+    name: &str,
     recovery: RecoveryMode,
     (start, cleaned): (Option<Offset>, Option<Offset>),
 ) -> Result<Log, LogError> {
     let start_state = (recovery, start.unwrap_or(Offset::ZERO));
     // A compacted log has offset gaps, whether this broker or Kafka compacted it.
     let opened = LogConfig { compacts: defaults.compacts || cleaned.is_some(), ..defaults.clone() };
-    let mut log = Log::open_from(disk, &location.name, opened, start_state, wall_now()).await?;
+    let mut log = Log::open_from(disk, name, opened, start_state, wall_now()).await?;
     log.set_config(defaults.clone());
     if let Some(cleaned) = cleaned {
         log.set_first_dirty_offset(cleaned);
-    }
-    if log.partition() != location.partition {
-        let reason = format!("the directory contains partition {}", log.partition());
-        return Err(LogError::Malformed { path: location.name.clone(), reason });
     }
     Ok(log)
 }

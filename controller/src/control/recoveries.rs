@@ -7,26 +7,10 @@
 use collections::SortedMap;
 use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, TopicPartition};
-use protocol::internal::{LogExtent, ReplicaLogInfoRequest};
+use protocol::internal::{ReplicaLogInfo, ReplicaLogInfoRequest};
 
 /// The time that brokers get to restart after a metadata restore, in milliseconds.
 const RESTART_GRACE_MS: u64 = 60_000;
-
-/// A broker's report on the log of one replica.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ReplicaReport {
-    /// The replica has no usable log.
-    NoLog,
-    /// The replica has a readable log.
-    Log {
-        /// The log's end offset and leader epochs.
-        extent: LogExtent,
-        /// Whether the log contains corrupt records.
-        is_corrupt: bool,
-        /// Whether the log is an empty placeholder for one in a missing log directory.
-        is_placeholder: bool,
-    },
-}
 
 /// The reports received for one leaderless partition.
 #[derive(Clone, Debug)]
@@ -36,7 +20,7 @@ pub(super) struct PartitionReports {
     /// The time of the first report.
     pub since: MonotonicMillis,
     /// The latest report of each replica, with the broker epoch that it was sent in.
-    pub replicas: SortedMap<BrokerId, (BrokerEpoch, ReplicaReport)>,
+    pub replicas: SortedMap<BrokerId, (BrokerEpoch, ReplicaLogInfo)>,
 }
 
 /// Collects the log reports of all partitions in unclean recovery.
@@ -60,13 +44,7 @@ impl RecoveryTracker {
             if is_leaderless_since(image, info.partition, leader_epoch) {
                 let empty = || PartitionReports { leader_epoch, since: now, replicas: SortedMap::new() };
                 let reports = self.reports.entry(info.partition).or_insert_with(empty);
-                let report = match (info.log.clone(), info.is_corrupt) {
-                    (None, _) => ReplicaReport::NoLog,
-                    (Some(extent), is_corrupt) => {
-                        ReplicaReport::Log { extent, is_corrupt, is_placeholder: info.is_placeholder }
-                    }
-                };
-                reports.replicas.insert(request.broker_id, (request.broker_epoch, report));
+                reports.replicas.insert(request.broker_id, (request.broker_epoch, info.clone()));
             }
         }
     }

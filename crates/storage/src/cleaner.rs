@@ -143,7 +143,7 @@ pub struct LogCompaction {
 }
 
 /// Identifies the log under compaction, and detects whether it has been truncated or closed since.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct LogIdentity {
     pub durability: Arc<Durability>,
     pub truncations: Arc<AtomicU64>,
@@ -178,12 +178,6 @@ pub struct CleanedSegment {
     pub(crate) cleaned_to: Offset,
     pub(crate) batches: Vec<CleanedBatch>,
     pub(crate) removed: CompactionState,
-}
-
-impl std::fmt::Debug for LogIdentity {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LogIdentity").field("truncations_seen", &self.truncations_seen).finish_non_exhaustive()
-    }
 }
 
 impl LogIdentity {

@@ -10,7 +10,7 @@ use protocol::ids::{Offset, TopicPartition, WallMillis};
 use runtime::{
     disk::{Disk, File},
     sync::{AsyncMutex, Lock, LockRank, Notify},
-    task::{self, JoinHandle},
+    task,
 };
 use std::{
     fmt,
@@ -30,46 +30,19 @@ pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
 /// own task even if the caller stops waiting: the kernel reports a write error only once, so a retry could succeed
 /// although data was dropped.
 #[must_use = "nothing is durable until it is awaited"]
-pub struct SyncTask {
-    shared: Option<Arc<Durability>>,
-    work: Work,
-}
+pub struct SyncTask(Option<Work>);
 
-enum Work {
-    Done,
-    Waiting(Pin<Box<dyn Future<Output = Result<(), LogError>> + Send>>),
-    Running(JoinHandle<Result<(), LogError>>),
-}
+type Work = Pin<Box<dyn Future<Output = Result<(), LogError>> + Send>>;
 
 impl SyncTask {
     /// Returns a task that is already complete.
     pub fn done() -> Self {
-        Self { shared: None, work: Work::Done }
+        Self(None)
     }
 
     /// Whether the task has no work to do.
     pub fn is_done(&self) -> bool {
-        matches!(self.work, Work::Done)
-    }
-
-    /// Spawns the work unless it is already running, and returns its handle.
-    fn start(&mut self) -> Option<&mut JoinHandle<Result<(), LogError>>> {
-        if let (Work::Waiting(_), Some(shared)) = (&self.work, &self.shared)
-            && let Work::Waiting(work) = std::mem::replace(&mut self.work, Work::Done)
-        {
-            shared.state.lock().running_tasks += 1;
-            let shared = shared.clone();
-            self.work = Work::Running(task::spawn("storage-sync", async move {
-                let done = work.await;
-                shared.state.lock().running_tasks -= 1;
-                shared.task_ended.notify_waiters();
-                done
-            }));
-        }
-        match &mut self.work {
-            Work::Running(running) => Some(running),
-            Work::Done | Work::Waiting(_) => None,
-        }
+        self.0.is_none()
     }
 }
 
@@ -77,9 +50,7 @@ impl Future for SyncTask {
     type Output = Result<(), LogError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let Some(running) = self.start() else { return Poll::Ready(Ok(())) };
-        let ended = std::task::ready!(Pin::new(running).poll(context));
-        Poll::Ready(ended.unwrap_or_else(|error| Err(LogError::io("sync", "a log", std::io::Error::other(error)))))
+        self.0.as_mut().map_or(Poll::Ready(Ok(())), |work| work.as_mut().poll(context))
     }
 }
 
@@ -289,12 +260,6 @@ impl Durability {
         self.state.lock().aux_files.retain(|aux| aux.min_end_offset <= end);
     }
 
-    /// Returns the number of auxiliary files that the next flush will fsync.
-    #[cfg(test)]
-    pub fn aux_files(&self) -> usize {
-        self.state.lock().aux_files.len()
-    }
-
     /// Records that files were created or deleted, so the directory needs an fsync.
     pub fn dir_changed(&self) {
         self.state.lock().dir_changed += 1;
@@ -352,7 +317,19 @@ impl Durability {
             }
             guard.shared.end(guard.running, aux_files, done)
         };
-        SyncTask { shared: Some(self.clone()), work: Work::Waiting(Box::pin(work)) }
+        SyncTask(Some(Box::pin(self.clone().run(Box::pin(work)))))
+    }
+
+    /// Runs `work` in a task of its own.
+    async fn run(self: Arc<Self>, work: Work) -> Result<(), LogError> {
+        self.state.lock().running_tasks += 1;
+        let running = task::spawn("storage-sync", async move {
+            let done = work.await;
+            self.state.lock().running_tasks -= 1;
+            self.task_ended.notify_waiters();
+            done
+        });
+        running.await.map_err(|error| LogError::io("sync", "a log", std::io::Error::other(error)))?
     }
 
     /// Whether a sync task is running.
@@ -536,13 +513,13 @@ mod tests {
             shared.register_aux_file(Offset(3), write("first"));
             let in_flight = flush();
             shared.register_aux_file(Offset(5), write("second"));
-            assert_eq!(shared.aux_files(), 2, "no file is synced yet");
+            assert_eq!(shared.state.lock().aux_files.len(), 2, "no file is synced yet");
             in_flight.await.expect("the disk has no faults");
-            assert_eq!(shared.aux_files(), 1, "the second file was written after the flush began");
+            assert_eq!(shared.state.lock().aux_files.len(), 1, "the second file was written after the flush began");
             device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
             let failed = shared.task(SyncPlan { aux_files: true, target: Some(Offset(12)), ..SyncPlan::default() });
             assert!(failed.await.is_err());
-            assert_eq!(shared.aux_files(), 1, "a failed flush leaves the file pending");
+            assert_eq!(shared.state.lock().aux_files.len(), 1, "a failed flush leaves the file pending");
             assert!(shared.is_offline());
         });
         run.result.expect("the simulation succeeds");

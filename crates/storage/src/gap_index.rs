@@ -16,7 +16,7 @@
 //! **Limitation.** A flipped base offset next to a gap goes undetected if the file is missing: Kafka wrote the segment,
 //! or the power failed before the file was synced.
 
-use crate::{error::LogError, recovery::remove_if_present};
+use crate::{error::LogError, index::partition_point, recovery::remove_if_present};
 use protocol::{
     ids::{LeaderEpoch, Offset},
     record_batch::{BatchHeader, crc32c},
@@ -269,7 +269,11 @@ pub(crate) fn is_lost(error: &io::Error) -> bool {
 }
 
 fn read_entries(file: &File, count: usize, positions: Range<u64>) -> io::Result<Vec<GapEntry>> {
-    let from = first_not_below(file, 0..count, positions.start)?;
+    let from = partition_point(count, |at| {
+        let mut bytes = [0; ENTRY_BYTES];
+        file.read_exact_at(&mut bytes, (at * ENTRY_BYTES) as u64)?;
+        Ok(u64::from(GapEntry::decode(&bytes).position) < positions.start)
+    })?;
     let mut entries = Vec::new();
     for at in (from..count).step_by(BLOCK_ENTRIES) {
         let mut bytes = vec![0; (count - at).min(BLOCK_ENTRIES) * ENTRY_BYTES];
@@ -283,22 +287,6 @@ fn read_entries(file: &File, count: usize, positions: Range<u64>) -> io::Result<
         }
     }
     Ok(entries)
-}
-
-/// Binary-searches the file's `entries` for the first one whose batch starts at or after `position`.
-fn first_not_below(file: &File, entries: Range<usize>, position: u64) -> io::Result<usize> {
-    let (mut low, mut high) = (entries.start, entries.end);
-    while low < high {
-        let middle = low + (high - low) / 2;
-        let mut bytes = [0; ENTRY_BYTES];
-        file.read_exact_at(&mut bytes, (middle * ENTRY_BYTES) as u64)?;
-        if u64::from(GapEntry::decode(&bytes).position) < position {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    Ok(low)
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@
 //! A lookup in a closed segment is a binary search of the file with a few small reads, so old segments use no memory.
 //! An index is only a hint: callers verify the result against the log, and can work without it.
 
+use crate::{error::LogError, recovery::write_file};
+use protocol::ids::Offset;
 use runtime::disk::{Disk, File, OpenMode};
 use std::{io, sync::OnceLock};
 
@@ -15,11 +17,20 @@ pub(crate) trait IndexEntry: Copy {
     fn decode(bytes: &[u8]) -> Self;
     /// Appends the encoded entry to `into`.
     fn encode(self, into: &mut Vec<u8>);
+    /// Whether `next` may follow this entry.
+    fn precedes(&self, next: &Self) -> bool;
 }
 
 /// The index entries of one segment.
 #[derive(Debug)]
-pub(crate) enum Index<E> {
+pub(crate) struct Index<E> {
+    /// The segment's base offset, to which the offsets of the entries are relative.
+    pub base_offset: Offset,
+    pub entries: Entries<E>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Entries<E> {
     /// The index of the active segment.
     Memory(Vec<E>),
     /// The index of a closed segment. Its file is opened on the first lookup.
@@ -27,128 +38,118 @@ pub(crate) enum Index<E> {
 }
 
 impl<E: IndexEntry> Index<E> {
-    pub fn new() -> Self {
-        Self::Memory(Vec::new())
+    /// Creates an empty in-memory index.
+    pub fn new(base_offset: Offset) -> Self {
+        Self { base_offset, entries: Entries::Memory(Vec::new()) }
     }
 
-    /// Returns an index backed by the file at `path`, or `None` if its length is not a multiple of the entry size.
-    pub fn stored(disk: &Disk, path: String) -> io::Result<Option<Self>> {
-        let length = disk.open(&path, OpenMode::Existing)?.len()?;
-        let count = length / E::BYTES as u64;
-        let whole = length.is_multiple_of(E::BYTES as u64);
-        let stored = Self::Stored { disk: disk.clone(), path, count: count as usize, file: OnceLock::new() };
-        Ok(whole.then_some(stored))
+    /// Opens an index file, and loads it into memory unless its segment `is_closed`. Returns `None` if the file is
+    /// missing or malformed, or unless its last entry `is_plausible`.
+    pub fn open(
+        disk: &Disk,
+        path: &str,
+        base_offset: Offset,
+        is_closed: bool,
+        is_plausible: impl Fn(E) -> bool,
+    ) -> Result<Option<Self>, LogError> {
+        let open = || -> io::Result<_> {
+            let entries =
+                if is_closed { Self::measure(disk, path)? } else { Self::load(disk, path)?.map(Entries::Memory) };
+            let Some(index) = entries.map(|entries| Self { base_offset, entries }) else { return Ok(None) };
+            Ok(index.last_entry()?.is_none_or(is_plausible).then_some(index))
+        };
+        match open() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            opened => opened.map_err(|error| LogError::io("read", path, error)),
+        }
     }
 
+    /// Returns the entries of an index file without reading them, or `None` if the last one is partial.
+    fn measure(disk: &Disk, path: &str) -> io::Result<Option<Entries<E>>> {
+        let length = disk.open(path, OpenMode::Existing)?.len()? as usize;
+        let count = length / E::BYTES;
+        let stored = Entries::Stored { disk: disk.clone(), path: path.to_owned(), count, file: OnceLock::new() };
+        Ok(length.is_multiple_of(E::BYTES).then_some(stored))
+    }
+
+    /// Reads all entries of an index file. Returns `None` if the last one is partial, or they are out of order.
+    pub fn load(disk: &Disk, path: &str) -> io::Result<Option<Vec<E>>> {
+        let bytes = disk.read(path)?;
+        let entries: Vec<E> = bytes.chunks_exact(E::BYTES).map(E::decode).collect();
+        Ok((bytes.len().is_multiple_of(E::BYTES) && entries.is_sorted_by(E::precedes)).then_some(entries))
+    }
+
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
-        match self {
-            Self::Memory(entries) => entries.len(),
-            Self::Stored { count, .. } => *count,
+        match &self.entries {
+            Entries::Memory(entries) => entries.len(),
+            Entries::Stored { count, .. } => *count,
         }
     }
 
-    /// Returns a reader for the entries, opening the file if necessary.
-    fn open(&self) -> io::Result<Reader<'_, E>> {
-        Ok(match self {
-            Self::Memory(entries) => Reader::Memory(entries),
-            Self::Stored { disk, path, file, .. } => Reader::Stored(match file.get() {
+    /// Returns one entry, opening the file if necessary.
+    fn get(&self, at: usize) -> io::Result<E> {
+        let file = match &self.entries {
+            Entries::Memory(entries) => return Ok(entries[at]),
+            Entries::Stored { disk, path, file, .. } => match file.get() {
                 Some(file) => file,
-                None => {
-                    let opened = disk.open(path, OpenMode::Existing)?;
-                    file.get_or_init(|| opened)
-                }
-            }),
-        })
+                None => disk.open(path, OpenMode::Existing).map(|opened| file.get_or_init(|| opened))?,
+            },
+        };
+        let bytes = &mut [0; 16][..E::BYTES];
+        file.read_exact_at(bytes, (at * E::BYTES) as u64)?;
+        Ok(E::decode(bytes))
     }
 
-    pub fn last(&self) -> io::Result<Option<E>> {
-        match self.len() {
-            0 => Ok(None),
-            count => self.open()?.get(count - 1).map(Some),
-        }
+    pub fn last_entry(&self) -> io::Result<Option<E>> {
+        self.len().checked_sub(1).map(|last| self.get(last)).transpose()
     }
 
     /// Returns the last entry that satisfies `predicate`, which must be true for a prefix of the index and false for
     /// the rest.
     pub fn last_where(&self, predicate: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
-        let (mut low, mut high) = (0, self.len());
-        if high == 0 {
-            return Ok(None);
-        }
-        let mut reader = self.open()?;
         let mut found = None;
-        while low < high {
-            let middle = low + (high - low) / 2;
-            let entry = reader.get(middle)?;
-            if predicate(&entry) {
-                (found, low) = (Some(entry), middle + 1);
-            } else {
-                high = middle;
-            }
-        }
+        partition_point(self.len(), |at| {
+            let entry = Some(self.get(at)?).filter(&predicate);
+            found = entry.or(found);
+            Ok(entry.is_some())
+        })?;
         Ok(found)
     }
 
     /// Returns the entries. The index must be in memory.
     pub fn entries_mut(&mut self) -> &mut Vec<E> {
-        match self {
-            Self::Memory(entries) => entries,
-            Self::Stored { path, .. } => unreachable!("{path} belongs to a closed segment"),
+        match &mut self.entries {
+            Entries::Memory(entries) => entries,
+            Entries::Stored { path, .. } => unreachable!("{path} belongs to a closed segment"),
         }
     }
 
-    /// Reads all entries of an index file. Returns `None` if the last one is partial, or they are not ordered according
-    /// to `is_ordered`.
-    pub fn load(disk: &Disk, path: &str, is_ordered: impl Fn(&E, &E) -> bool) -> io::Result<Option<Vec<E>>> {
-        let bytes = disk.read(path)?;
-        if !bytes.len().is_multiple_of(E::BYTES) {
-            return Ok(None);
-        }
-        let entries: Vec<E> = bytes.chunks_exact(E::BYTES).map(E::decode).collect();
-        Ok(entries.is_sorted_by(is_ordered).then_some(entries))
-    }
-
-    /// Writes an in-memory index to its file, which later lookups read. Returns the file for syncing.
-    pub fn store(&mut self, disk: &Disk, path: String) -> io::Result<File> {
-        let file = self.write(disk, &path)?;
-        *self = Self::Stored { disk: disk.clone(), path, count: self.len(), file: OnceLock::new() };
+    /// Like [`Self::write`], but later lookups read the file, which must have lost `suffix` by then.
+    pub fn store(&mut self, disk: &Disk, path: String, suffix: &str) -> Result<File, LogError> {
+        let file = self.write(disk, &format!("{path}{suffix}"))?;
+        self.entries = Entries::Stored { disk: disk.clone(), path, count: self.len(), file: OnceLock::new() };
         Ok(file)
     }
 
-    /// Updates the path of a stored index after its file was renamed.
-    pub fn set_path(&mut self, to: String) {
-        if let Self::Stored { path, .. } = self {
-            *path = to;
-        }
-    }
-
-    /// Writes an in-memory index to its file, and keeps it in memory.
-    pub fn write(&mut self, disk: &Disk, path: &str) -> io::Result<File> {
-        let entries = self.entries_mut();
-        let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);
-        entries.iter().for_each(|entry| entry.encode(&mut bytes));
-        let file = disk.open(path, OpenMode::Create)?;
-        file.truncate(0)?;
-        file.append(&bytes)?;
-        Ok(file)
+    /// Writes an in-memory index to its file, and keeps it in memory. Returns the file for syncing.
+    pub fn write(&mut self, disk: &Disk, path: &str) -> Result<File, LogError> {
+        let mut bytes = Vec::with_capacity(self.len() * E::BYTES);
+        self.entries_mut().iter().for_each(|entry| entry.encode(&mut bytes));
+        write_file(disk, path, &bytes)
     }
 }
 
-enum Reader<'a, E> {
-    Memory(&'a [E]),
-    Stored(&'a File),
-}
-
-impl<E: IndexEntry> Reader<'_, E> {
-    fn get(&mut self, at: usize) -> io::Result<E> {
-        match self {
-            Self::Memory(entries) => Ok(entries[at]),
-            Self::Stored(file) => {
-                let mut bytes = [0; 16];
-                let bytes = &mut bytes[..E::BYTES];
-                file.read_exact_at(bytes, (at * E::BYTES) as u64)?;
-                Ok(E::decode(bytes))
-            }
+/// Like [`slice::partition_point`], for the entries `0..count` of a file.
+pub(crate) fn partition_point(count: usize, mut predicate: impl FnMut(usize) -> io::Result<bool>) -> io::Result<usize> {
+    let (mut low, mut high) = (0, count);
+    while low < high {
+        let middle = low.midpoint(high);
+        if predicate(middle)? {
+            low = middle + 1;
+        } else {
+            high = middle;
         }
     }
+    Ok(low)
 }

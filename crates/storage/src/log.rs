@@ -33,13 +33,13 @@ use crate::{
     segment::{Segment, stem},
 };
 use collections::SortedSet;
-use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, WallMillis};
+use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, WallMillis};
 use protocol::internal::CompactionState;
 use protocol::record_batch::BatchHeader;
 use runtime::disk::{Disk, File, OpenMode};
 use std::sync::{
     Arc,
-    atomic::{AtomicI64, AtomicU64, Ordering},
+    atomic::{AtomicI64, AtomicU64},
 };
 
 pub(crate) use damage::is_hole;
@@ -121,21 +121,6 @@ impl Log {
         format!("{topic}-{partition}")
     }
 
-    /// Creates an empty log. On return, the directory and its `partition.metadata` are durable.
-    ///
-    /// # Errors
-    /// `AlreadyExists` if the directory holds a log, or an I/O error.
-    pub async fn create(
-        disk: &Disk,
-        directory: &str,
-        topic_id: TopicId,
-        partition: PartitionIndex,
-        config: LogConfig,
-        now: WallMillis,
-    ) -> Result<Self, LogError> {
-        recovery::create(disk, directory, TopicPartition { topic_id, partition }, config, now).await
-    }
-
     /// Returns an empty offline log without files, to stand in for one on a hung disk.
     pub fn unavailable(directory: &str, partition: TopicPartition) -> Self {
         let (disk, file) = File::unavailable();
@@ -148,24 +133,12 @@ impl Log {
     /// Opens a log. After an unclean shutdown, validates every batch from the recovery point on, durably truncates a
     /// torn tail, and rebuilds the indexes, leader epochs and producer state. Recovery is idempotent.
     ///
-    /// # Errors
-    /// `Malformed` without a valid `partition.metadata`; `Corrupt` for an unsupported message format; or an I/O error.
-    pub async fn open(
-        disk: &Disk,
-        directory: &str,
-        config: LogConfig,
-        recovery: RecoveryMode,
-        now: WallMillis,
-    ) -> Result<Self, LogError> {
-        recovery::open(disk, directory, config, (recovery, Offset::ZERO), now).await
-    }
-
-    /// Like [`Self::open`], with a checkpointed log start offset. Segments below it are deleted first, because a crash
+    /// Segments below the checkpointed log start offset are deleted first, because a crash
     /// during their deletion may have left any subset. If the log ends below that offset, it is fully truncated and
     /// starts there (`LogLoader.deleteSegmentsIfLogStartGreaterThanLogEnd`).
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// `Malformed` without a valid `partition.metadata`; `Corrupt` for an unsupported message format; or an I/O error.
     pub async fn open_from(
         disk: &Disk,
         directory: &str,
@@ -174,18 +147,11 @@ impl Log {
         now: WallMillis,
     ) -> Result<Self, LogError> {
         let mut log = recovery::open(disk, directory, config, (recovery, log_start_offset), now).await?;
-        log.restore_log_start_offset(log_start_offset)?.await?;
+        match log_start_offset > log.log_end_offset() {
+            true => log.truncate_fully_and_start_at(log_start_offset)?.await?,
+            false => log.set_log_start_offset(log_start_offset)?,
+        }
         Ok(log)
-    }
-
-    /// Returns the topic id from `partition.metadata`.
-    pub fn topic_id(&self) -> TopicId {
-        self.partition.topic_id
-    }
-
-    /// Returns the partition index.
-    pub fn partition(&self) -> PartitionIndex {
-        self.partition.partition
     }
 
     /// Returns the topic id and partition index.
@@ -371,13 +337,7 @@ impl Log {
     pub(crate) fn write_snapshot_of(&self, producers: &ProducerState) -> Result<(), LogError> {
         let end_offset = producers.end_offset();
         let path = format!("{}.snapshot", stem(&self.directory, end_offset));
-        let write = || {
-            let file = self.disk.open(&path, OpenMode::Create)?;
-            file.truncate(0)?;
-            file.append(&producers.encode_snapshot())?;
-            Ok(file)
-        };
-        let file = write().map_err(|error| LogError::io("write", &path, error))?;
+        let file = recovery::write_file(&self.disk, &path, &producers.encode_snapshot())?;
         self.durability.register_aux_file(end_offset, file);
         self.durability.dir_changed();
         Ok(())
@@ -451,7 +411,7 @@ impl Log {
     /// On an I/O error, or if the log is offline. The shutdown is then unclean.
     pub fn close(&mut self) -> Result<SyncTask, LogError> {
         // Aborts a running compaction, whose thread would delay the exit of the process.
-        self.truncations.fetch_add(1, Ordering::AcqRel);
+        self.cancel_compaction();
         if self.is_read_only {
             return self.check_online().map(|()| self.flush());
         }

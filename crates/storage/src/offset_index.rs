@@ -3,34 +3,33 @@
 //! An 8-byte entry holds a batch's last offset, relative to the segment's base offset, and its position, both as `u32`.
 //! There is about one entry per `index.interval.bytes` of log data (`OffsetIndex.java`).
 
-use crate::index::{Index, IndexEntry};
+use crate::index::{Entries, Index, IndexEntry};
+use bytes::Buf;
 use protocol::ids::Offset;
-use runtime::disk::{Disk, File};
+use runtime::disk::Disk;
 use std::io;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct OffsetEntry {
-    relative_offset: u32,
-    position: u32,
+pub(crate) struct OffsetEntry {
+    pub relative_offset: u32,
+    pub position: u32,
 }
 
 impl IndexEntry for OffsetEntry {
     const BYTES: usize = 8;
 
-    fn decode(bytes: &[u8]) -> Self {
-        let (offset, position) = bytes.split_at(4);
-        let word = |bytes: &[u8]| u32::from_be_bytes(bytes.try_into().expect("four bytes"));
-        Self { relative_offset: word(offset), position: word(position) }
+    fn decode(mut bytes: &[u8]) -> Self {
+        Self { relative_offset: bytes.get_u32(), position: bytes.get_u32() }
     }
 
     fn encode(self, into: &mut Vec<u8>) {
         into.extend_from_slice(&self.relative_offset.to_be_bytes());
         into.extend_from_slice(&self.position.to_be_bytes());
     }
-}
 
-fn is_ordered(before: &OffsetEntry, after: &OffsetEntry) -> bool {
-    before.relative_offset < after.relative_offset && before.position < after.position
+    fn precedes(&self, next: &Self) -> bool {
+        self.relative_offset < next.relative_offset && self.position < next.position
+    }
 }
 
 /// An index entry with its absolute offset.
@@ -41,54 +40,24 @@ pub(crate) struct OffsetPosition {
 }
 
 /// The offset index of one segment.
-#[derive(Debug)]
-pub(crate) struct OffsetIndex {
-    base_offset: Offset,
-    entries: Index<OffsetEntry>,
-}
+pub(crate) type OffsetIndex = Index<OffsetEntry>;
 
 impl OffsetIndex {
-    /// Creates an empty in-memory index.
-    pub fn new(base_offset: Offset) -> Self {
-        Self { base_offset, entries: Index::new() }
-    }
-
-    /// Opens the index file of a closed segment. Returns `None` if it is inconsistent with a segment of `segment_size`
-    /// bytes.
-    pub fn open(disk: &Disk, path: String, base_offset: Offset, segment_size: u64) -> io::Result<Option<Self>> {
-        let Some(entries) = Index::<OffsetEntry>::stored(disk, path)? else { return Ok(None) };
-        let plausible = entries.last()?.is_none_or(|last| last.position > 0 && u64::from(last.position) < segment_size);
-        Ok(plausible.then_some(Self { base_offset, entries }))
-    }
-
-    /// Loads the index file into memory. Returns `None` unless its entries increase and lie within `segment_size`
-    /// bytes.
-    pub fn load(disk: &Disk, path: &str, base_offset: Offset, segment_size: u64) -> io::Result<Option<Self>> {
-        let Some(entries) = Index::load(disk, path, is_ordered)? else { return Ok(None) };
-        let plausible = entries.last().is_none_or(|last| u64::from(last.position) < segment_size);
-        Ok(plausible.then_some(Self { base_offset, entries: Index::Memory(entries) }))
-    }
-
     /// Returns the positions in the index file at `path`. A file that cannot be read has none.
     pub fn read_positions(disk: &Disk, path: &str) -> Vec<u64> {
-        let entries = Index::load(disk, path, is_ordered).ok().flatten();
+        let entries = Self::load(disk, path).ok().flatten();
         entries.iter().flatten().map(|entry| u64::from(entry.position)).collect()
     }
 
     /// Returns the positions of all entries, or `None` if they are in a file.
     pub fn positions(&self) -> Option<Vec<u64>> {
-        let Index::Memory(entries) = &self.entries else { return None };
+        let Entries::Memory(entries) = &self.entries else { return None };
         Some(entries.iter().map(|entry| u64::from(entry.position)).collect())
-    }
-
-    /// Returns the number of entries.
-    pub fn len(&self) -> usize {
-        self.entries.len()
     }
 
     /// Returns the last entry: a batch's last offset and its position.
     pub fn last(&self) -> io::Result<Option<OffsetPosition>> {
-        let last = self.entries.last()?;
+        let last = self.last_entry()?;
         Ok(last.map(|entry| OffsetPosition {
             offset: self.base_offset.plus(i64::from(entry.relative_offset)),
             position: u64::from(entry.position),
@@ -103,45 +72,30 @@ impl OffsetIndex {
             relative_offset,
             position: u32::try_from(position).expect("a segment rolls before a position overflows"),
         };
-        let entries = self.entries.entries_mut();
+        let entries = self.entries_mut();
         // An entry that was loaded from a corrupt file may be too high, and a truncation may have made it the last.
-        while entries.pop_if(|last| !is_ordered(last, &entry)).is_some() {}
+        while entries.pop_if(|last| !last.precedes(&entry)).is_some() {}
         entries.push(entry);
     }
 
     /// Returns a position at or before the batch that contains `offset`.
     pub fn lookup(&self, offset: Offset) -> io::Result<u64> {
         let relative = offset.0 - self.base_offset.0;
-        let found = self.entries.last_where(|entry| i64::from(entry.relative_offset) <= relative)?;
+        let found = self.last_where(|entry| i64::from(entry.relative_offset) <= relative)?;
         Ok(found.map_or(0, |entry| u64::from(entry.position)))
     }
 
     /// Returns the largest indexed batch position that is not above `position`, or 0.
     pub fn floor_position(&self, position: u64) -> io::Result<u64> {
-        let found = self.entries.last_where(|entry| u64::from(entry.position) <= position)?;
+        let found = self.last_where(|entry| u64::from(entry.position) <= position)?;
         Ok(found.map_or(0, |entry| u64::from(entry.position)))
     }
 
     /// Removes the entries of batches that start at or after `position`. The index must be in memory.
     pub fn truncate(&mut self, position: u64) {
-        let entries = self.entries.entries_mut();
+        let entries = self.entries_mut();
         let kept = entries.partition_point(|entry| u64::from(entry.position) < position);
         entries.truncate(kept);
-    }
-
-    /// Writes the index file, which later lookups read.
-    pub fn store(&mut self, disk: &Disk, path: String) -> io::Result<File> {
-        self.entries.store(disk, path)
-    }
-
-    /// Updates the path after the index file was renamed.
-    pub fn set_path(&mut self, path: String) {
-        self.entries.set_path(path);
-    }
-
-    /// Writes the index file, and keeps the index in memory.
-    pub fn write(&mut self, disk: &Disk, path: &str) -> io::Result<File> {
-        self.entries.write(disk, path)
     }
 }
 

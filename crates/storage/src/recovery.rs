@@ -38,7 +38,7 @@ use crate::{
 };
 use collections::SortedSet;
 use partition_metadata::PARTITION_METADATA;
-use protocol::ids::{Offset, ProducerId, TopicPartition, WallMillis};
+use protocol::ids::{Offset, PartitionIndex, ProducerId, TopicId, TopicPartition, WallMillis};
 use protocol::internal::CompactionState;
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
 use std::{
@@ -64,33 +64,34 @@ fn create_first_segment(disk: &Disk, directory: &str, now: WallMillis) -> Result
     if exists(disk, directory).map_err(io("list"))? {
         return Ok(None);
     }
-    Segment::open(disk, directory, Offset::ZERO, OpenMode::Create, now).map(Some)
+    Segment::open(disk, directory, Offset::ZERO, OpenMode::Create, now).map(|first| (first.size == 0).then_some(first))
 }
 
-/// Implements [`Log::create`].
-pub(crate) async fn create(
-    disk: &Disk,
-    directory: &str,
-    partition: TopicPartition,
-    config: LogConfig,
-    now: WallMillis,
-) -> Result<Log, LogError> {
-    let (task_disk, name) = (disk.clone(), directory.to_owned());
-    let created = disk.blocking(DiskWork::Sync, move || create_first_segment(&task_disk, &name, now)).await;
-    let Some(segment) = created.map_err(|error| LogError::io("create", directory, error))?? else {
-        return Err(LogError::AlreadyExists { directory: directory.to_owned() });
-    };
-    if segment.size > 0 {
-        return Err(LogError::Malformed {
-            path: directory.to_owned(),
-            reason: "records without partition.metadata".to_owned(),
-        });
+impl Log {
+    /// Creates an empty log. On return, the directory and its `partition.metadata` are durable.
+    ///
+    /// # Errors
+    /// `AlreadyExists` if the directory holds a log, or an I/O error.
+    pub async fn create(
+        disk: &Disk,
+        directory: &str,
+        topic_id: TopicId,
+        partition: PartitionIndex,
+        config: LogConfig,
+        now: WallMillis,
+    ) -> Result<Self, LogError> {
+        let partition = TopicPartition { topic_id, partition };
+        let (task_disk, name) = (disk.clone(), directory.to_owned());
+        let created = disk.blocking(DiskWork::Sync, move || create_first_segment(&task_disk, &name, now)).await;
+        let Some(segment) = created.map_err(|error| LogError::io("create", directory, error))?? else {
+            return Err(LogError::AlreadyExists { directory: directory.to_owned() });
+        };
+        write_partition_metadata(disk, directory, partition).await?;
+        disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
+        let log = new_log(disk, directory, partition, config, vec![segment]);
+        emit_opened(&log, 0);
+        Ok(log)
     }
-    write_partition_metadata(disk, directory, partition).await?;
-    disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
-    let log = new_log(disk, directory, partition, config, vec![segment]);
-    emit_opened(&log, 0);
-    Ok(log)
 }
 
 /// Returns a log with these segments, and otherwise the state of an empty one.
@@ -129,7 +130,7 @@ pub(crate) fn new_log(
     }
 }
 
-/// Implements [`Log::open`].
+/// Implements [`Log::open_from`].
 pub(crate) async fn open(
     disk: &Disk,
     directory: &str,
@@ -472,7 +473,7 @@ impl LogLoader {
         for (at, base) in bases[..count].iter().enumerate() {
             let end_offset = bases[at + 1];
             let mut segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
-            let is_open = segment.open_indexes(&self.disk, end_offset, self.gaps)?;
+            let is_open = segment.open_indexes(&self.disk, Some(end_offset), self.gaps)?;
             if !is_open || !self.is_contiguous(&segment, end_offset)? {
                 runtime::reachable!("log recovery rebuilt an index of a closed segment");
                 tracing::warn!(path = segment.path("index"), "index is missing or corrupt: rebuilding it");
@@ -509,7 +510,7 @@ impl LogLoader {
     fn open_last_cleanly(&mut self, base: Offset) -> Result<(), LogError> {
         let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         // The end offset comes from a header that is not verified. A clean shutdown leaves a producer snapshot there.
-        let opened = segment.load_indexes(&self.disk, self.gaps)?
+        let opened = segment.open_indexes(&self.disk, None, self.gaps)?
             && (segment.size == 0 && self.synced_end() <= base
                 || runtime::mutated!(
                     "last-batch-is-trusted",
@@ -552,4 +553,15 @@ pub(crate) fn read_if_present(disk: &Disk, path: &str) -> Result<Option<Vec<u8>>
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(LogError::io("read", path, error)),
     }
+}
+
+/// Replaces the contents of a file, and returns it for syncing.
+pub(crate) fn write_file(disk: &Disk, path: &str, bytes: &[u8]) -> Result<File, LogError> {
+    let write = || {
+        let file = disk.open(path, OpenMode::Create)?;
+        file.truncate(0)?;
+        file.append(bytes)?;
+        Ok(file)
+    };
+    write().map_err(|error| LogError::io("write", path, error))
 }

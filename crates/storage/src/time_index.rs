@@ -5,8 +5,8 @@
 //! (`TimeIndex.java`). The last entry of a closed segment holds its largest timestamp.
 
 use crate::index::{Index, IndexEntry};
+use bytes::Buf;
 use protocol::ids::{Offset, WallMillis};
-use runtime::disk::{Disk, File};
 use std::io;
 
 /// A timestamp and the last offset of the batch that contains it.
@@ -22,66 +22,32 @@ impl TimestampOffset {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct TimeEntry {
-    timestamp: i64,
-    relative_offset: u32,
+pub(crate) struct TimeEntry {
+    pub timestamp: i64,
+    pub relative_offset: u32,
 }
 
 impl IndexEntry for TimeEntry {
     const BYTES: usize = 12;
 
-    fn decode(bytes: &[u8]) -> Self {
-        let (timestamp, offset) = bytes.split_at(8);
-        Self {
-            timestamp: i64::from_be_bytes(timestamp.try_into().expect("eight bytes")),
-            relative_offset: u32::from_be_bytes(offset.try_into().expect("four bytes")),
-        }
+    fn decode(mut bytes: &[u8]) -> Self {
+        Self { timestamp: bytes.get_i64(), relative_offset: bytes.get_u32() }
     }
 
     fn encode(self, into: &mut Vec<u8>) {
         into.extend_from_slice(&self.timestamp.to_be_bytes());
         into.extend_from_slice(&self.relative_offset.to_be_bytes());
     }
-}
 
-fn is_increasing(before: &TimeEntry, after: &TimeEntry) -> bool {
-    before.timestamp < after.timestamp && before.relative_offset <= after.relative_offset
+    fn precedes(&self, next: &Self) -> bool {
+        self.timestamp < next.timestamp && self.relative_offset <= next.relative_offset
+    }
 }
 
 /// The time index of one segment.
-#[derive(Debug)]
-pub(crate) struct TimeIndex {
-    base_offset: Offset,
-    entries: Index<TimeEntry>,
-}
+pub(crate) type TimeIndex = Index<TimeEntry>;
 
 impl TimeIndex {
-    /// Creates an empty in-memory index.
-    pub fn new(base_offset: Offset) -> Self {
-        Self { base_offset, entries: Index::new() }
-    }
-
-    /// Opens a closed segment's index for lookups on disk. Returns `None` if the file is not plausible for a segment
-    /// that ends at `end_offset`.
-    pub fn open(disk: &Disk, path: String, base_offset: Offset, end_offset: Offset) -> io::Result<Option<Self>> {
-        let Some(entries) = Index::<TimeEntry>::stored(disk, path)? else { return Ok(None) };
-        let index = Self { base_offset, entries };
-        let plausible = index.last()?.is_none_or(|last| last.timestamp.0 >= 0 && last.offset < end_offset);
-        Ok(plausible.then_some(index))
-    }
-
-    /// Loads an index file into memory. Returns `None` if its entries do not increase monotonically.
-    pub fn load(disk: &Disk, path: &str, base_offset: Offset) -> io::Result<Option<Self>> {
-        let Some(entries) = Index::load(disk, path, is_increasing)? else { return Ok(None) };
-        let plausible = entries.last().is_none_or(|last| last.timestamp >= 0);
-        Ok(plausible.then_some(Self { base_offset, entries: Index::Memory(entries) }))
-    }
-
-    /// Returns the number of entries.
-    pub fn len(&self) -> usize {
-        self.entries.len()
-    }
-
     fn decode(&self, entry: TimeEntry) -> TimestampOffset {
         TimestampOffset {
             timestamp: WallMillis(entry.timestamp),
@@ -91,7 +57,7 @@ impl TimeIndex {
 
     /// Returns the last entry, which in a closed segment holds the largest timestamp.
     pub fn last(&self) -> io::Result<Option<TimestampOffset>> {
-        Ok(self.entries.last()?.map(|entry| self.decode(entry)))
+        Ok(self.last_entry()?.map(|entry| self.decode(entry)))
     }
 
     /// Appends the largest timestamp so far, unless the last entry already has it.
@@ -102,8 +68,8 @@ impl TimeIndex {
         let relative_offset = u32::try_from(largest.offset.0 - self.base_offset.0)
             .expect("segments roll before a relative offset overflows");
         let entry = TimeEntry { timestamp: largest.timestamp.0, relative_offset };
-        let entries = self.entries.entries_mut();
-        if entries.last().is_none_or(|last| is_increasing(last, &entry)) {
+        let entries = self.entries_mut();
+        if entries.last().is_none_or(|last| last.precedes(&entry)) {
             entries.push(entry);
         }
     }
@@ -111,31 +77,16 @@ impl TimeIndex {
     /// Returns an offset such that every batch that ends before it has only timestamps below `timestamp`.
     pub fn lookup(&self, timestamp: WallMillis) -> io::Result<Offset> {
         // Like Kafka, use the last entry at or below the target; an exact match identifies the batch itself.
-        let found = self.entries.last_where(|entry| entry.timestamp <= timestamp.0)?;
+        let found = self.last_where(|entry| entry.timestamp <= timestamp.0)?;
         Ok(found.map_or(self.base_offset, |entry| self.decode(entry).offset))
     }
 
     /// Removes the entries of batches that end at `end_offset` or later. The index must be in memory.
     pub fn truncate(&mut self, end_offset: Offset) {
         let base_offset = self.base_offset;
-        let entries = self.entries.entries_mut();
+        let entries = self.entries_mut();
         let kept = entries.partition_point(|entry| base_offset.plus(i64::from(entry.relative_offset)) < end_offset);
         entries.truncate(kept);
-    }
-
-    /// Writes the index file and releases the memory. Later lookups read the file.
-    pub fn store(&mut self, disk: &Disk, path: String) -> io::Result<File> {
-        self.entries.store(disk, path)
-    }
-
-    /// Updates the path after the index file was renamed.
-    pub fn moved_to(&mut self, path: String) {
-        self.entries.set_path(path);
-    }
-
-    /// Writes the index file and keeps the entries in memory.
-    pub fn write(&mut self, disk: &Disk, path: &str) -> io::Result<File> {
-        self.entries.write(disk, path)
     }
 }
 

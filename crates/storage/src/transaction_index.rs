@@ -22,7 +22,7 @@ use crate::{
     error::LogError,
     gap_index::is_lost,
     producer_state::AbortedTransaction,
-    recovery::{read_if_present, remove_if_present},
+    recovery::{read_if_present, remove_if_present, write_file},
     segment::Segment,
 };
 use bytes::{Buf, BufMut};
@@ -302,16 +302,6 @@ fn is_plausible(bytes: &[u8], offsets: &Range<Offset>) -> bool {
 /// Returns the contents of the checksum file.
 fn checksums(entries: &[u8], [checksum, end]: [u32; 2]) -> Vec<u8> {
     [checksum, crc32c(entries), end].map(u32::to_be_bytes).concat()
-}
-
-fn write_file(disk: &Disk, path: &str, bytes: &[u8]) -> Result<File, LogError> {
-    let write = || {
-        let file = disk.open(path, OpenMode::Create)?;
-        file.truncate(0)?;
-        file.append(bytes)?;
-        Ok(file)
-    };
-    write().map_err(|error| LogError::io("write", path, error))
 }
 
 fn corrupt(stem: &str, reason: &'static str) -> LogError {

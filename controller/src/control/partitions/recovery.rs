@@ -34,13 +34,13 @@
 use super::{ChangeBuilder, Election, is_electable, push_change, recompute};
 use crate::control::brokers::check_epoch;
 use crate::control::draft::MetadataDraft;
-use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaReport};
+use crate::control::recoveries::{PartitionReports, RecoveryTracker};
 use collections::SortedMap;
 use metadata::config::RecoveryStrategy;
 use metadata::image::{Image, PartitionImage};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, DirectoryId, MonotonicMillis, Offset, TopicPartition};
-use protocol::internal::{LogExtent, ReplicaLogInfoRequest, ReplicaLogInfoResponse};
+use protocol::internal::{LogExtent, ReplicaLogInfo, ReplicaLogInfoRequest, ReplicaLogInfoResponse};
 
 /// How long the aggressive strategy waits for reports from active brokers, in milliseconds.
 const REPORT_TIMEOUT_MS: u64 = 3_000;
@@ -107,9 +107,8 @@ fn choose_leader(
         RecoveryStrategy::Balanced => {
             let is_known_complete = !state.isr.is_empty() || !state.elr.is_empty();
             let may_have = |replica| may_have_records(image, state, replica);
-            let has_log = |replica| {
-                matches!(reported(image, reports, replica), Some(ReplicaReport::Log { is_placeholder: false, .. }))
-            };
+            let has_log =
+                |replica| reported(image, reports, replica).is_some_and(|it| it.log.is_some() && !it.is_placeholder);
             let is_decided =
                 !is_known_complete && state.replicas.iter().copied().filter(|replica| may_have(*replica)).all(has_log);
             // Also wait for a broker that has registered again but is not yet active.
@@ -118,9 +117,9 @@ fn choose_leader(
         }
         RecoveryStrategy::Aggressive => {
             let acceptable = |replica| is_electable(image, state, replica);
-            all_reported_or_timed_out(image, state, reports, now)
-                .then(|| most_complete(image, state, reports, acceptable))
-                .flatten()
+            let is_decided =
+                now.since(reports.since) >= REPORT_TIMEOUT_MS || !is_any_unreported(image, state, reports, acceptable);
+            is_decided.then(|| most_complete(image, state, reports, acceptable)).flatten()
         }
     }
 }
@@ -157,18 +156,6 @@ pub(super) fn choose_now(
     }
 }
 
-/// Returns whether every acceptable replica has reported, or the report timeout has expired.
-#[instrumentation::mutate]
-fn all_reported_or_timed_out(
-    image: &Image,
-    state: &PartitionImage,
-    reports: &PartitionReports,
-    now: MonotonicMillis,
-) -> bool {
-    now.since(reports.since) >= REPORT_TIMEOUT_MS
-        || !is_any_unreported(image, state, reports, |replica| is_electable(image, state, replica))
-}
-
 /// Returns whether a replica that matches the filter has not reported.
 #[instrumentation::mutate]
 fn is_any_unreported(
@@ -194,7 +181,7 @@ fn may_have_records(image: &Image, state: &PartitionImage, replica: BrokerId) ->
 
 /// Returns a replica's report, if it was sent with the broker's current epoch.
 #[instrumentation::mutate]
-fn reported<'a>(image: &Image, reports: &'a PartitionReports, replica: BrokerId) -> Option<&'a ReplicaReport> {
+fn reported<'a>(image: &Image, reports: &'a PartitionReports, replica: BrokerId) -> Option<&'a ReplicaLogInfo> {
     let (broker_epoch, report) = reports.replicas.get(&replica)?;
     image.broker(replica).is_some_and(|broker| broker.epoch == *broker_epoch).then_some(report)
 }
@@ -209,9 +196,9 @@ fn most_complete(
     is_candidate: impl Fn(BrokerId) -> bool,
 ) -> Option<BrokerId> {
     let candidates = state.replicas.iter().copied().filter(|replica| is_candidate(*replica));
-    let reported = candidates.filter_map(|replica| match reported(image, reports, replica)? {
-        ReplicaReport::Log { extent, is_corrupt, .. } => Some((replica, extent, *is_corrupt)),
-        ReplicaReport::NoLog => None,
+    let reported = candidates.filter_map(|replica| {
+        let info = reported(image, reports, replica)?;
+        Some((replica, info.log.as_ref()?, info.is_corrupt))
     });
     // The CRC does not cover a batch's leader epoch. An epoch that never had a leader is treated as corrupt, and the
     // log is ranked by its previous epoch. The exception is a second log with such an epoch, as after a metadata

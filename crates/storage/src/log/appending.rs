@@ -11,25 +11,10 @@ use crate::{
 use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
     record_batch::{BatchHeader, EndTransactionMarker, TimestampType, patch, patch_log_append_time},
-    transaction::TransactionVersion,
 };
 use runtime::disk::OpenMode;
 
 impl Log {
-    /// Like [`Self::append_from`], for a client that does not use TV2.
-    ///
-    /// # Errors
-    /// As [`Self::append_from`].
-    pub fn append_as_leader(
-        &mut self,
-        batches: &mut [u8],
-        headers: &[BatchHeader],
-        leader_epoch: LeaderEpoch,
-        now: WallMillis,
-    ) -> Result<LogAppendInfo, AppendError> {
-        self.append_from(AppendSource::Client(TransactionVersion::V0), batches, headers, leader_epoch, now)
-    }
-
     /// Appends validated batches as the leader: assigns offsets and the leader epoch in place, and writes them in one
     /// call. A duplicate of a batch in the log appends nothing.
     ///

@@ -5,7 +5,7 @@
 //! the old segments are intact; after that, recovery completes the swap (`LocalLog.replaceSegments`,
 //! `LogLoader.removeTempFilesAndCollectSwapFiles`).
 
-use super::{Log, deletion::DELETED_SUFFIX, deletion::DeletedFiles};
+use super::{Log, deletion::DeletedFiles};
 use crate::{
     cleaner::{
         CLEANED_SUFFIX, CleanError, CleanedSegment, CleanerConfig, DECOMPRESSED_BYTES_MAX, LogCompaction, LogIdentity,
@@ -17,7 +17,7 @@ use crate::{
     error::{AppendError, LogError},
     event::LogEvent,
     markers::Marker,
-    segment::{INDEX_SUFFIXES, Segment, suffixes},
+    segment::{INDEX_SUFFIXES, Segment},
 };
 use protocol::{
     ids::{Offset, WallMillis},
@@ -25,7 +25,6 @@ use protocol::{
     record_batch::{BatchHeader, validate_replicated},
 };
 use std::{
-    io,
     ops::Range,
     sync::{Arc, atomic::Ordering},
 };
@@ -231,7 +230,7 @@ impl Log {
     }
 
     fn swap(&mut self, range: Range<usize>, cleaned: CleanedSegment) -> Result<DeletedFiles, LogError> {
-        let CleanedSegment { mut segment, cleaned_to: to, batches, removed, .. } = cleaned;
+        let CleanedSegment { segment, cleaned_to: to, batches, removed, .. } = cleaned;
         self.store_compaction_state(self.compaction.joined(removed, runtime::rand::uuid().as_u64_pair().1))?;
         self.gaps = true;
         // Emit before the first rename, because the next start completes an interrupted swap.
@@ -241,17 +240,10 @@ impl Log {
         let mut deleted = DeletedFiles::default();
         let newest = self.snapshots.last().copied();
         for at in range.clone() {
-            let (stem, base) = (self.segments[at].stem().clone(), self.segments[at].base_offset);
-            let keeps_snapshot = at == range.start || newest == Some(base);
-            for suffix in suffixes().chain((!keeps_snapshot).then_some("snapshot")) {
-                self.rename_deleted(&format!("{stem}.{suffix}"), &mut deleted)?;
-            }
-            if !keeps_snapshot {
-                self.snapshots.remove(&base);
-            }
+            let base = self.segments[at].base_offset;
+            self.rename_deleted(base, at == range.start || newest == Some(base), &mut deleted)?;
         }
         self.rename_all(&segment, SWAP_SUFFIX, "")?;
-        segment.update_index_paths();
         self.segments.splice(range, [segment]);
         self.durability.dir_changed();
         self.assert_invariants();
@@ -264,17 +256,6 @@ impl Log {
             let path = segment.path(suffix);
             let (from, to) = (format!("{path}{from}"), format!("{path}{to}"));
             self.disk.rename(&from, &to).map_err(|error| LogError::io("rename", from, error))?;
-        }
-        Ok(())
-    }
-
-    /// Renames a file, if it exists, to its `.deleted` name.
-    pub(super) fn rename_deleted(&self, from: &str, deleted: &mut DeletedFiles) -> Result<(), LogError> {
-        let to = format!("{from}{DELETED_SUFFIX}");
-        match self.disk.rename(from, &to) {
-            Ok(()) => deleted.0.push(to),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(LogError::io("rename", from, error)),
         }
         Ok(())
     }

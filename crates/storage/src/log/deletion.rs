@@ -21,11 +21,11 @@ use runtime::disk::Disk;
 use std::{future::Future, io};
 
 /// The suffix of a file that is pending deletion (`LogFileUtils.DELETED_FILE_SUFFIX`).
-pub(super) const DELETED_SUFFIX: &str = ".deleted";
+const DELETED_SUFFIX: &str = ".deleted";
 
 /// Renamed segment files that are pending deletion.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct DeletedFiles(pub(super) Vec<String>);
+pub struct DeletedFiles(Vec<String>);
 
 impl DeletedFiles {
     /// Whether there are no files to delete.
@@ -98,8 +98,9 @@ impl Log {
         self.segments_with_aborts = self.segments_with_aborts.split_off(&self.segments[0].base_offset);
         let mut deleted = DeletedFiles::default();
         for segment in &removed {
-            let renamed = self.rename_files_of(segment, &mut deleted);
+            let renamed = self.rename_deleted(segment.base_offset, false, &mut deleted);
             self.offline_on_error(renamed)?;
+            self.durability.dir_changed();
         }
         runtime::sometimes!(!removed.is_empty(), "segments below the log start offset were deleted");
         self.assert_invariants();
@@ -142,13 +143,25 @@ impl Log {
         durability.is_busy().then_some(async move { durability.wait_for_tasks(0).await })
     }
 
-    fn rename_files_of(&mut self, segment: &Segment, deleted: &mut DeletedFiles) -> Result<(), LogError> {
-        let stem = stem(&self.directory, segment.base_offset);
-        for suffix in suffixes().chain(["snapshot"]) {
-            self.rename_deleted(&format!("{stem}.{suffix}"), deleted)?;
+    /// Renames the files that the segment at `base` has to their `.deleted` names.
+    pub(super) fn rename_deleted(
+        &mut self,
+        base: Offset,
+        keeps_snapshot: bool,
+        deleted: &mut DeletedFiles,
+    ) -> Result<(), LogError> {
+        for suffix in suffixes().chain((!keeps_snapshot).then_some("snapshot")) {
+            let from = format!("{}.{suffix}", stem(&self.directory, base));
+            let to = format!("{from}{DELETED_SUFFIX}");
+            match self.disk.rename(&from, &to) {
+                Ok(()) => deleted.0.push(to),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(LogError::io("rename", from, error)),
+            }
         }
-        self.snapshots.remove(&segment.base_offset);
-        self.durability.dir_changed();
+        if !keeps_snapshot {
+            self.snapshots.remove(&base);
+        }
         Ok(())
     }
 }

@@ -50,7 +50,8 @@ mod tests {
         let headers = [BatchHeader::parse(&batch).unwrap()];
         block_on_real(async {
             let mut log = Log::create(&disk, "t-0", topic, PartitionIndex(0), LogConfig::default(), now).await.unwrap();
-            log.append_as_leader(&mut batch, &headers, LeaderEpoch(0), now).unwrap();
+            let source = crate::producer_state::AppendSource::Client(protocol::transaction::TransactionVersion::V0);
+            log.append_from(source, &mut batch, &headers, LeaderEpoch(0), now).unwrap();
             assert!(log.roll(now).unwrap());
             violate(&mut log);
             log.assign_epoch(LeaderEpoch(1)).unwrap();

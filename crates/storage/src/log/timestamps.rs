@@ -7,6 +7,7 @@
 
 use super::{Log, read};
 use crate::{
+    cleaner::DECOMPRESSED_BYTES_MAX,
     error::LogError,
     gap_index::GapIndex,
     segment::{Damage, HeaderIterator, Segment, corrupt},
@@ -24,8 +25,6 @@ use std::sync::{
 
 /// The maximum number of batch headers that one step reads.
 const STEP_BATCHES: usize = 1_024;
-/// The maximum decompressed size of a batch during a lookup.
-const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
 
 /// The record that a timestamp lookup found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,23 +140,10 @@ impl Log {
 }
 
 impl TimestampLookup {
-    /// Runs the search to completion. Blocks.
-    ///
-    /// # Errors
-    /// On an I/O error, or if a scanned batch is corrupt.
-    pub fn run(mut self) -> Result<Option<TimestampAndOffset>, LogError> {
-        loop {
-            match self.step()? {
-                ControlFlow::Continue(rest) => self = rest,
-                ControlFlow::Break(found) => return Ok(found),
-            }
-        }
-    }
-
     /// Scans a bounded number of headers and decodes at most one batch. Returns the result or the remaining search.
     ///
     /// # Errors
-    /// As [`Self::run`].
+    /// On an I/O error, or if a scanned batch is corrupt.
     pub fn step(mut self) -> Result<ControlFlow<Option<TimestampAndOffset>, Self>, LogError> {
         let found = match (self.scan(), self.is_hint) {
             (Err(LogError::Corrupt { .. }), true) => {

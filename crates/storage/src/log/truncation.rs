@@ -83,11 +83,8 @@ impl Log {
     /// file with the new length, and whether files were deleted.
     fn truncate_segments(&mut self, offset: Offset) -> Result<(Option<(File, u64)>, bool), LogError> {
         let kept = self.segments.partition_point(|segment| segment.base_offset <= offset).max(1);
-        let removed: Vec<Segment> = self.segments.drain(kept..).collect();
-        // Delete in reverse order, so that a crash at any point leaves no gap.
-        for segment in removed.iter().rev() {
-            self.remove_files_of(segment)?;
-        }
+        let removed = self.segments.split_off(kept);
+        self.remove_segments(removed.iter().map(|segment| segment.base_offset).collect())?;
         let (verified, was_closed) = (self.verified_cut(offset), !removed.is_empty());
         let end = *verified.as_ref().unwrap_or(&BatchBoundary { position: self.active().size, offset });
         match verified.and_then(|end| self.truncate_active(end, was_closed)) {
@@ -132,7 +129,7 @@ impl Log {
         }
         let (disk, interval_bytes, gaps) = (self.disk.clone(), self.config.index_interval_bytes, self.gaps);
         let active = self.active_mut();
-        if was_closed && !active.load_indexes(&disk, gaps)? {
+        if was_closed && !active.open_indexes(&disk, None, gaps)? {
             active.size = active.file.len().map_err(|error| LogError::io("measure", active.path("log"), error))?;
             active.rebuild_indexes(interval_bytes)?;
         }
@@ -195,15 +192,11 @@ impl Log {
         // Delete the epoch checkpoint before any segment: otherwise it would make recovery treat the deleted segments
         // as lost.
         recovery::remove_if_present(&self.disk, &format!("{}/{EPOCHS_FILE}", self.directory))?;
+        // A snapshot above the end of the log would show that records are lost.
+        self.remove_snapshots(|_| true)?;
         // On an I/O error keep the old segment list: the log goes offline, but callers still read its end offset.
-        let old_segments = std::mem::take(&mut self.segments);
-        match self.replace_files(&old_segments, offset, now) {
-            Ok(segment) => self.segments.push(segment),
-            Err(error) => {
-                self.segments = old_segments;
-                return Err(error);
-            }
-        }
+        self.remove_segments(self.segments.iter().map(|segment| segment.base_offset).collect())?;
+        self.segments = vec![Segment::open(&self.disk, &self.directory, offset, OpenMode::CreateNew, now)?];
         (self.log_start_offset, self.is_read_only) = (offset, false);
         self.epochs.clear();
         self.unconfirmed_batch = None;
@@ -243,21 +236,6 @@ impl Log {
         self.offline_on_error(written)
     }
 
-    /// Deletes all files of the given segments, and creates an empty segment at `offset`.
-    fn replace_files(
-        &mut self,
-        old_segments: &[Segment],
-        offset: Offset,
-        now: WallMillis,
-    ) -> Result<Segment, LogError> {
-        // A snapshot above the end of the log would show that records are lost.
-        self.remove_snapshots(|_| true)?;
-        for segment in old_segments.iter().rev() {
-            self.remove_files_of(segment)?;
-        }
-        Segment::open(&self.disk, &self.directory, offset, OpenMode::CreateNew, now)
-    }
-
     /// Advances the log start offset; a lower offset is ignored. The caller must not exceed the high watermark.
     /// [`Log::delete_segments_below`] deletes the segments below it.
     ///
@@ -284,27 +262,15 @@ impl Log {
         Ok(())
     }
 
-    /// Restores the checkpointed log start offset of a newly opened log. If the log ends below it, the log is fully
-    /// truncated and starts there (`LogLoader.deleteSegmentsIfLogStartGreaterThanLogEnd`). Await the task.
-    ///
-    /// # Errors
-    /// On an I/O error, which takes the log offline.
-    pub(super) fn restore_log_start_offset(&mut self, checkpointed: Offset) -> Result<SyncTask, LogError> {
-        if checkpointed > self.log_end_offset() {
-            return self.truncate_fully_and_start_at(checkpointed);
+    /// Deletes the files of the segments at `bases`, and the producer snapshots at those offsets.
+    fn remove_segments(&mut self, bases: Vec<Offset>) -> Result<(), LogError> {
+        // Delete in reverse order, so that a crash at any point leaves no gap.
+        for base in bases.into_iter().rev() {
+            let stem = stem(&self.directory, base);
+            suffixes().try_for_each(|suffix| recovery::remove_if_present(&self.disk, &format!("{stem}.{suffix}")))?;
+            self.remove_snapshots(|offset| offset == base)?;
+            self.durability.dir_changed();
         }
-        self.set_log_start_offset(checkpointed)?;
-        Ok(SyncTask::done())
-    }
-
-    /// Deletes a segment's files, and the producer snapshot at its base offset.
-    pub(crate) fn remove_files_of(&mut self, segment: &Segment) -> Result<(), LogError> {
-        for suffix in suffixes() {
-            let path = segment.path(suffix);
-            recovery::remove_if_present(&self.disk, &path)?;
-        }
-        self.remove_snapshots(|offset| offset == segment.base_offset)?;
-        self.durability.dir_changed();
         Ok(())
     }
 

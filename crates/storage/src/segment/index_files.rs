@@ -9,7 +9,7 @@ use crate::{
 };
 use protocol::ids::Offset;
 use runtime::disk::{Disk, File};
-use std::{collections::VecDeque, io};
+use std::collections::VecDeque;
 
 impl Segment {
     /// Closes the segment to appends and writes its indexes. Returns the index files for the caller to fsync.
@@ -17,17 +17,13 @@ impl Segment {
         self.close_with_suffix(disk, "")
     }
 
-    /// Like [`Self::close`], but the index file names carry `suffix` until [`Self::update_index_paths`] is called.
+    /// Like [`Self::close`], but the index file names carry `suffix` until the caller renames them.
     pub fn close_with_suffix(&mut self, disk: &Disk, suffix: &str) -> Result<Vec<File>, LogError> {
         let identity = self.identity();
         let stored_transactions = self.transaction_index.store(disk, (&self.stem, suffix), identity)?;
         self.time_index.append(self.largest);
-        let (index, time_index) = (self.path("index") + suffix, self.path("timeindex") + suffix);
-        let stored =
-            self.offset_index.store(disk, index.clone()).map_err(|error| LogError::io("write", index, error))?;
-        let path = time_index.clone();
-        let stored_times =
-            self.time_index.store(disk, time_index).map_err(|error| LogError::io("write", path, error))?;
+        let stored = self.offset_index.store(disk, self.path("index"), suffix)?;
+        let stored_times = self.time_index.store(disk, self.path("timeindex"), suffix)?;
         let path = self.path(GAP_INDEX) + suffix;
         let stored_gaps = self.gap_index.store(disk, &path)?;
         self.recent = VecDeque::new();
@@ -35,40 +31,14 @@ impl Segment {
         Ok([stored, stored_times].into_iter().chain(stored_gaps).chain(stored_transactions).collect())
     }
 
-    /// Points the indexes at their final paths after the files were renamed.
-    pub fn update_index_paths(&mut self) {
-        self.offset_index.set_path(self.path("index"));
-        self.time_index.moved_to(self.path("timeindex"));
-    }
-
     /// Writes the indexes to their files for a clean shutdown, and keeps them in memory.
     pub fn write_indexes(&mut self, disk: &Disk) -> Result<Vec<File>, LogError> {
         self.time_index.append(self.largest);
-        let (index, time_index) = (self.path("index"), self.path("timeindex"));
-        let written = self.offset_index.write(disk, &index).map_err(|error| LogError::io("write", index, error))?;
-        let written_times =
-            self.time_index.write(disk, &time_index).map_err(|error| LogError::io("write", time_index, error))?;
+        let written = self.offset_index.write(disk, &self.path("index"))?;
+        let written_times = self.time_index.write(disk, &self.path("timeindex"))?;
         let written_gaps = self.gap_index.write(disk, &self.path(GAP_INDEX))?;
         let written_transactions = self.transaction_index.write(disk, (&self.stem, ""), self.identity())?;
         Ok([written, written_times].into_iter().chain(written_gaps).chain(written_transactions).collect())
-    }
-
-    /// Loads the indexes that a clean shutdown or a roll wrote into memory, and scans the batches after the last entry.
-    /// Returns `false` if the index files are missing or do not match the log file.
-    pub fn load_indexes(&mut self, disk: &Disk, gaps: bool) -> Result<bool, LogError> {
-        let end = self.size;
-        self.gap_index = if gaps { GapIndex::load(disk, &self.stem, end)? } else { GapIndex::default() };
-        let offsets = if_present(OffsetIndex::load(disk, &self.path("index"), self.base_offset, end));
-        let times = if_present(TimeIndex::load(disk, &self.path("timeindex"), self.base_offset));
-        let offsets = offsets.map_err(|error| LogError::io("read", self.path("index"), error))?;
-        let times = times.map_err(|error| LogError::io("read", self.path("timeindex"), error))?;
-        let (Some(offset_index), Some(time_index)) = (offsets, times) else { return Ok(false) };
-        (self.offset_index, self.time_index) = (offset_index, time_index);
-        match self.scan_tail(end, gaps) {
-            Ok(()) => Ok(true),
-            Err(LogError::Corrupt { .. }) => Ok(false),
-            Err(error) => Err(error),
-        }
     }
 
     /// Loads the transaction index of a segment that becomes the active one into memory, up to the end offset.
@@ -76,34 +46,32 @@ impl Segment {
         self.transaction_index.truncate(&self.stem, self.end_offset)
     }
 
-    /// Like [`Self::load_indexes`], but for a closed segment, whose indexes are searched on disk. Also returns `false`
-    /// if the last batch ends after `end_offset`, the base offset of the next segment.
-    pub fn open_indexes(&mut self, disk: &Disk, end_offset: Offset, gaps: bool) -> Result<bool, LogError> {
-        let end = self.size;
-        if gaps {
-            self.gap_index = GapIndex::open(disk, &self.stem)?;
-        }
-        let (index, time_index) = (self.path("index"), self.path("timeindex"));
-        let offsets = if_present(OffsetIndex::open(disk, index.clone(), self.base_offset, end));
-        let times = if_present(TimeIndex::open(disk, time_index.clone(), self.base_offset, end_offset));
-        let offsets = offsets.map_err(|error| LogError::io("read", index, error))?;
-        let times = times.map_err(|error| LogError::io("read", time_index, error))?;
+    /// Opens the indexes that a clean shutdown or a roll wrote, and scans the batches after the last entry. They are
+    /// searched on disk if a segment follows at `next`, and else loaded into memory. Returns `false` if the index files
+    /// are missing or do not match the log file, or if the last batch ends after `next`.
+    pub fn open_indexes(&mut self, disk: &Disk, next: Option<Offset>, gaps: bool) -> Result<bool, LogError> {
+        let (base, end, is_closed) = (self.base_offset, self.size, next.is_some());
+        self.gap_index = match gaps {
+            true if is_closed => GapIndex::open(disk, &self.stem)?,
+            true => GapIndex::load(disk, &self.stem, end)?,
+            false => GapIndex::default(),
+        };
+        let offsets = OffsetIndex::open(disk, &self.path("index"), base, is_closed, |last| {
+            (1..end).contains(&u64::from(last.position))
+        })?;
+        let times = TimeIndex::open(disk, &self.path("timeindex"), base, is_closed, |last| {
+            last.timestamp >= 0 && next.is_none_or(|next| base.plus(last.relative_offset.into()) < next)
+        })?;
         let (Some(offset_index), Some(time_index)) = (offsets, times) else { return Ok(false) };
         (self.offset_index, self.time_index) = (offset_index, time_index);
         let scanned = self.scan_tail(end, gaps);
-        self.recent = VecDeque::new();
+        if is_closed {
+            self.recent = VecDeque::new();
+        }
         match scanned {
-            Ok(()) => Ok(self.end_offset <= end_offset),
+            Ok(()) => Ok(next.is_none_or(|next| self.end_offset <= next)),
             Err(LogError::Corrupt { .. }) => Ok(false),
             Err(error) => Err(error),
         }
-    }
-}
-
-/// Maps `NotFound` to `None`.
-fn if_present<T>(result: io::Result<Option<T>>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result,
     }
 }

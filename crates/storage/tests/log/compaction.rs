@@ -555,7 +555,7 @@ fn compaction_merges_small_segments() {
         compact_all(&mut log, &disk, CleanerConfig::default(), 102).await.expect("log should be dirty");
         // Each segment keeps its last batch, even if it is empty.
         assert!(log.segment_count() * 3 <= before.0 * 2, "{} of {}", log.segment_count(), before.0);
-        let indexes = |log: &Log| (log.timestamp_lookup(WallMillis(58), log.log_end_offset()).run(), contents(log));
+        let indexes = |log: &Log| (search(log.timestamp_lookup(WallMillis(58), log.log_end_offset())), contents(log));
         let (found, stored) = indexes(&log);
         assert_eq!(found.expect("read should succeed").expect("lookup should find a record").offset, Offset(116));
         log.close().expect("disk is healthy").await.expect("disk is healthy");
@@ -766,7 +766,9 @@ fn follower_accepts_and_recovers_offset_gaps_regardless_of_cleanup_policy() {
         drop(follower);
         device.power_loss();
         for recovery in [recovery, RecoveryMode::Unclean { recovery_point: Offset(0) }] {
-            let follower = Log::open(&disk, name, tiny_config(), recovery, NOW).await.expect("log should open");
+            let follower = Log::open_from(&disk, name, tiny_config(), (recovery, Offset::ZERO), NOW)
+                .await
+                .expect("log should open");
             assert_eq!(contents(&follower), all, "gaps must survive regardless of cleanup.policy");
         }
     });
@@ -922,7 +924,7 @@ fn max_timestamp_lookup_ignores_batches_that_compaction_emptied() {
         }
         log.roll(NOW).expect("disk is healthy");
         compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
-        let found = log.max_timestamp_lookup(Offset(3)).and_then(|lookup| lookup.run()).expect("disk is healthy");
+        let found = log.max_timestamp_lookup(Offset(3)).and_then(search).expect("disk is healthy");
         assert_eq!(found.map(|found| found.offset), Some(Offset(1)));
     });
 }
@@ -1117,7 +1119,7 @@ fn undecodable_batch_is_skipped_by_lookups_and_kept_by_compaction() {
         append_as_follower(&mut log, poisoned);
         put(&mut log, &[(1, true)], 3);
         let found =
-            log.timestamp_lookup(WallMillis(2), Offset(5)).run().expect("an undecodable batch is not a disk error");
+            search(log.timestamp_lookup(WallMillis(2), Offset(5))).expect("an undecodable batch is not a disk error");
         assert_eq!(found.map(|found| found.offset), Some(Offset(4)));
         log.roll(NOW).expect("disk is healthy");
         compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");

@@ -291,7 +291,7 @@ fn log_creation_is_atomic_under_power_loss() {
             device.power_loss();
             match open(&disk, tiny_config(), RecoveryMode::Unclean { recovery_point: Offset(0) }).await {
                 Ok(log) => {
-                    assert_eq!((log.topic_id(), log.log_end_offset()), (topic_id(), Offset(0)));
+                    assert_eq!((log.topic_partition().topic_id, log.log_end_offset()), (topic_id(), Offset(0)));
                     true
                 }
                 Err(error) => {
@@ -326,9 +326,10 @@ fn log_stays_contiguous_when_power_loss_undoes_segment_deletion() {
             log.delete_segments_below(start).expect("disk is healthy");
             assert!(start > Offset(50));
             device.power_loss();
-            let log = Log::open(&disk, DIRECTORY, config, RecoveryMode::Unclean { recovery_point }, NOW)
-                .await
-                .expect("log should open");
+            let log =
+                Log::open_from(&disk, DIRECTORY, config, (RecoveryMode::Unclean { recovery_point }, Offset::ZERO), NOW)
+                    .await
+                    .expect("log should open");
             assert!(log.log_start_offset() <= start);
             let found = LogModel::from_log(&log);
             assert!(model.batches.ends_with(&found.batches));
@@ -385,8 +386,9 @@ async fn log_with_copy(disk: &Disk) -> (Log, String) {
     }
     log.flush().await.expect("disk is healthy");
     let name = directory::future_name(DIRECTORY, uuid::Uuid::nil());
-    let mut copy =
-        Log::create(disk, &name, topic_id(), log.partition(), tiny_config(), NOW).await.expect("disk is healthy");
+    let mut copy = Log::create(disk, &name, topic_id(), log.topic_partition().partition, tiny_config(), NOW)
+        .await
+        .expect("disk is healthy");
     leader_append(&mut copy, plain_batch(2, 0), 0).expect("disk is healthy");
     close(copy).await;
     (log, name)

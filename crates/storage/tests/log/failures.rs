@@ -171,7 +171,7 @@ fn recovery_tolerates_missing_and_corrupt_indexes() {
                     let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
                     assert_matches_model(&log, &model);
                     for timestamp in 0..40 {
-                        let found = log.timestamp_lookup(protocol::ids::WallMillis(timestamp), model.end()).run();
+                        let found = search(log.timestamp_lookup(protocol::ids::WallMillis(timestamp), model.end()));
                         // A time index entry that is too low only slows the lookup; one that is too high is detected or
                         // rebuilt.
                         if suffix == "index" || corruption == FileCorruption::Remove {
@@ -463,7 +463,7 @@ fn retention_uses_file_modification_time_when_records_have_no_timestamp() {
         drop(log);
         for (later, deleted) in [(900, 0), (1100, 1)] {
             let now = WallMillis(written + later);
-            let log = Log::open(&disk, DIRECTORY, config.clone(), RecoveryMode::Clean, now).await;
+            let log = Log::open_from(&disk, DIRECTORY, config.clone(), (RecoveryMode::Clean, Offset::ZERO), now).await;
             let mut log = log.expect("log should open after a clean shutdown");
             assert_eq!(delete_old_segments(&mut log, now, Offset(1)), deleted);
             log.close().expect("disk is healthy").await.expect("disk is healthy");

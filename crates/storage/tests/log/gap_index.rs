@@ -159,7 +159,7 @@ fn timestamp_lookup_reports_corruption_when_batch_moved_within_gap() {
     simulated(1, |disk, device| async move {
         let log = replicated(&disk).await;
         flip(&device, 3);
-        let found = log.timestamp_lookup(WallMillis(8), log.log_end_offset()).run();
+        let found = search(log.timestamp_lookup(WallMillis(8), log.log_end_offset()));
         assert!(found.is_err_and(|error| error.is_corruption()));
     });
 }
@@ -172,7 +172,7 @@ fn timestamp_lookup_reports_corruption_when_batch_moved_past_neighbour() {
             let log = replicated(&disk).await;
             let position = (2 * keyed(0).len() + 7) as u64;
             assert!(device.corrupt(&path("log"), FileCorruption::FlipBit { position, bit }));
-            let found = log.timestamp_lookup(WallMillis(4), log.log_end_offset()).run();
+            let found = search(log.timestamp_lookup(WallMillis(4), log.log_end_offset()));
             assert!(found.is_err_and(|error| error.is_corruption()), "bit {bit}");
         });
     }

@@ -47,7 +47,7 @@ fn install(disk: &Disk, (directory, files): Fixture) {
 
 async fn open_fixture(disk: &Disk, fixture: Fixture, recovery: RecoveryMode) -> Log {
     install(disk, fixture);
-    Log::open(disk, fixture.0, LogConfig::default(), recovery, WallMillis(1_795_252_300_000))
+    Log::open_from(disk, fixture.0, LogConfig::default(), (recovery, Offset::ZERO), WallMillis(1_795_252_300_000))
         .await
         .expect("fixture should open as a log")
 }
@@ -61,9 +61,7 @@ fn log_opens_partition_written_by_kafka() {
             assert_eq!((log.latest_epoch(), log.epochs().len()), (Some(LeaderEpoch(0)), 1));
             let producer = log.producers().get(ProducerId(0)).expect("an idempotent producer");
             assert_eq!(producer.last_batch().map(|batch| batch.last_offset), Some(Offset(1)));
-            let found = log
-                .timestamp_lookup(WallMillis(1_795_251_960_960), Offset(2))
-                .run()
+            let found = crate::support::search(log.timestamp_lookup(WallMillis(1_795_251_960_960), Offset(2)))
                 .expect("log is intact")
                 .expect("found");
             assert_eq!(found.offset, Offset(1));

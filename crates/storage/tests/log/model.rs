@@ -126,7 +126,7 @@ fn check_reads(log: &gregor_storage::Log, model: &LogModel) {
             let found = records.into_iter().find(|record| record.timestamp >= WallMillis(timestamp))?;
             Some((found.offset, found.timestamp, header.leader_epoch))
         });
-        let found = log.timestamp_lookup(WallMillis(timestamp), end).run().expect("disk is healthy");
+        let found = search(log.timestamp_lookup(WallMillis(timestamp), end)).expect("disk is healthy");
         assert_eq!(
             found.map(|found| (found.offset, found.timestamp, found.leader_epoch)),
             first,
@@ -134,7 +134,7 @@ fn check_reads(log: &gregor_storage::Log, model: &LogModel) {
         );
     }
     let largest = model.batches.iter().map(|(header, _)| header.max_timestamp).max();
-    let found = log.max_timestamp_lookup(end).and_then(|lookup| lookup.run()).expect("disk is healthy");
+    let found = log.max_timestamp_lookup(end).and_then(search).expect("disk is healthy");
     assert_eq!(found.map(|found| found.timestamp), largest);
 }
 
@@ -188,8 +188,9 @@ fn leader_sets_log_append_time_and_recomputes_crc() {
         let (header, bytes) = LogModel::from_log(&log).batches.remove(0);
         assert_eq!((header.max_timestamp, header.timestamp_type()), (NOW, TimestampType::LogAppendTime));
         check_crc(&header, &bytes).expect("CRC should be recomputed");
-        let found =
-            log.timestamp_lookup(NOW, Offset(3)).run().expect("disk is healthy").expect("lookup should find a record");
+        let found = search(log.timestamp_lookup(NOW, Offset(3)))
+            .expect("disk is healthy")
+            .expect("lookup should find a record");
         assert_eq!((found.offset, found.timestamp), (Offset(0), NOW));
     });
 }

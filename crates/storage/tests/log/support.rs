@@ -3,16 +3,22 @@
 use gregor_storage::{
     Log, LogConfig, LogError, RecoveryMode, leader_epochs::LeaderEpochs, producer_state::ProducerState,
 };
+use gregor_storage::{
+    log::{TimestampAndOffset, TimestampLookup},
+    producer_state::AppendSource,
+};
 use protocol::{
     compression::Compression,
     ids::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicId, WallMillis},
     record_batch::{BatchBuilder, BatchHeader, batches, validate_replicated},
+    transaction::TransactionVersion,
 };
 use runtime::{
     disk::Disk,
     simulation::{self, SimOptions},
 };
 use std::future::Future;
+use std::ops::ControlFlow;
 
 pub const DIRECTORY: &str = "orders-3";
 pub const CHECK_ALL: RecoveryMode = RecoveryMode::Unclean { recovery_point: Offset(0) };
@@ -62,7 +68,7 @@ pub async fn create(disk: &Disk, config: LogConfig) -> Log {
 }
 
 pub async fn open(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Result<Log, LogError> {
-    Log::open(disk, DIRECTORY, config, recovery, NOW).await
+    Log::open_from(disk, DIRECTORY, config, (recovery, Offset::ZERO), NOW).await
 }
 
 /// Builds a batch as a producer sends it: records of about 20 bytes, with timestamps that increase from `timestamp`.
@@ -90,7 +96,7 @@ pub fn leader_append(
     leader_epoch: i32,
 ) -> Result<gregor_storage::LogAppendInfo, gregor_storage::AppendError> {
     let header = header(&batch);
-    log.append_as_leader(&mut batch, &[header], LeaderEpoch(leader_epoch), NOW)
+    log.append_from(AppendSource::Client(TransactionVersion::V0), &mut batch, &[header], LeaderEpoch(leader_epoch), NOW)
 }
 
 /// Applies retention without checkpointing the log start offset. Returns the number of deleted segments.
@@ -238,4 +244,14 @@ pub async fn mark_as_from_kafka(disk: &Disk) {
 
 pub async fn close(mut log: Log) {
     log.close().expect("disk is healthy").await.expect("disk is healthy");
+}
+
+/// Runs all steps of a lookup.
+pub fn search(mut lookup: TimestampLookup) -> Result<Option<TimestampAndOffset>, LogError> {
+    loop {
+        match lookup.step()? {
+            ControlFlow::Continue(rest) => lookup = rest,
+            ControlFlow::Break(found) => return Ok(found),
+        }
+    }
 }
