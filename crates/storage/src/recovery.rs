@@ -441,15 +441,23 @@ impl LogLoader {
     }
 
     /// Creates an empty segment in place of lost ones at the start of the log. The log started at the checkpointed log
-    /// start offset or at its first leader epoch, whichever is later. That segment has no indexes, unlike one that has
-    /// rolled, so later starts do not take it for a torn write.
+    /// start offset or at its first leader epoch, whichever is later. Without the leader epochs, the indexes of a lost
+    /// segment stand in for them. The new segment has no indexes, unlike one that has rolled, so later starts do not take
+    /// it for a torn write.
     fn restore_first_segment(
         &mut self,
         bases: &mut Vec<Offset>,
         epochs: Option<&LeaderEpochs>,
     ) -> Result<(), LogError> {
-        let start =
-            epochs.and_then(|epochs| epochs.entries().first()).map(|it| it.start_offset.max(self.log_start_offset));
+        // Kafka does not delete gregor's own files when it deletes a segment.
+        let indexes = self.orphans.iter().filter(|(_, path)| path.ends_with(".index") || path.ends_with(".timeindex"));
+        let start = match epochs {
+            Some(epochs) => epochs.entries().first().map(|it| it.start_offset),
+            // An interrupted full truncation leaves the same files.
+            None if bases.is_empty() || self.has(Marker::Truncated(Offset::ZERO)) => None,
+            None => indexes.map(|(base, _)| *base).min(),
+        };
+        let start = start.map(|start| start.max(self.log_start_offset));
         if bases.first().is_none_or(|first| start.is_some_and(|start| start < *first)) {
             bases.insert(0, start.unwrap_or(Offset::ZERO));
             let stem = stem(&self.directory, bases[0]);

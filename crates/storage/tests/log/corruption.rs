@@ -363,13 +363,17 @@ fn stray_logs_are_counted_and_removed_only_after_their_retention() {
 
 #[test]
 fn lost_first_segment_stays_damage_without_recovery_point() {
-    for is_from_kafka in [false, true] {
+    for (is_from_kafka, has_epochs) in [(false, true), (true, true), (false, false), (true, false)] {
         simulated(1, move |disk, device| async move {
             let model = write_log(&disk).await;
             if is_from_kafka {
                 mark_as_from_kafka(&disk).await;
             }
             device.corrupt(&segments(&device)[0], FileCorruption::Remove);
+            if !has_epochs {
+                let flip = FileCorruption::FlipBit { position: 6, bit: 0 };
+                device.corrupt(&format!("{DIRECTORY}/leader-epoch-checkpoint"), flip);
+            }
             for recovery in [CHECK_ALL, CHECK_ALL, RecoveryMode::Clean] {
                 let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
                 assert_eq!((damaged(&log), log.is_read_only()), ((0..14).collect(), false));
