@@ -7,6 +7,7 @@ use runtime::{
     task::{self, JoinHandle},
     time,
 };
+use rustix::process::Pid;
 use scenario::{
     NodeSelector, PartitionView, StepFault,
     external::StartedFault,
@@ -88,7 +89,8 @@ pub(super) struct BegunFault {
 /// What is left to do at the end of a fault.
 enum Ending {
     Start { kills_left: u32 },
-    Resume,
+    /// The paused processes. A node that has restarted since may be in another pause.
+Resume(Vec<Pid>),
     Roll { roll: RollingRestart, started_at: time::Instant },
     Reconnect { proxy: Arc<Proxy>, links: Vec<Link>, fault: LinkFault, toggles_left: u32 },
     Service(StartedFault),
@@ -120,8 +122,7 @@ impl Player {
             ProcessFault::Pause => {
                 nodes.retain(|id| !setup.cluster.is_paused(*id));
                 nodes = setup.cluster.pause_all(&nodes).await.map_err(|error| error.message)?;
-                Ending::Resume
-            }
+                Ending::Resume(nodes.iter().filter_map(|id| setup.cluster.pid(*id)).collect()) }
             ProcessFault::Restart => {
                 nodes.retain(|id| setup.cluster.pid(*id).is_some());
                 stops.extend(nodes.iter().map(|id| setup.stop(*id)));
@@ -209,7 +210,10 @@ impl BegunFault {
                 (setup.log)("KILL", &format!("node {}", list(&killed)));
                 return Ok(false);
             }
-            Ending::Resume => self.nodes.iter().for_each(|id| _ = setup.cluster.resume(*id)),
+            Ending::Resume(pids) => {
+let same = self.nodes.iter().filter(|id| setup.cluster.pid(**id).is_some_and(|pid| pids.contains(&pid)));
+same.for_each(|id| _ = setup.cluster.resume(*id));
+}
             Ending::Service(started) => setup.service.iter().for_each(|service| service.end_fault(started)),
             Ending::Client(client, fault) => setup.clients.iter().try_for_each(|it| it.end_fault(*client, *fault))?,
             Ending::Reconnect { proxy, links, fault, toggles_left } => {
