@@ -88,11 +88,21 @@ pub(super) struct BegunFault {
 
 /// What is left to do at the end of a fault.
 enum Ending {
-    Start { kills_left: u32 },
+    Start {
+        kills_left: u32,
+    },
     /// The paused processes. A node that has restarted since may be in another pause.
-Resume(Vec<Pid>),
-    Roll { roll: RollingRestart, started_at: time::Instant },
-    Reconnect { proxy: Arc<Proxy>, links: Vec<Link>, fault: LinkFault, toggles_left: u32 },
+    Resume(Vec<Pid>),
+    Roll {
+        roll: RollingRestart,
+        started_at: time::Instant,
+    },
+    Reconnect {
+        proxy: Arc<Proxy>,
+        links: Vec<Link>,
+        fault: LinkFault,
+        toggles_left: u32,
+    },
     Service(StartedFault),
     Client(i32, ClientFault),
 }
@@ -122,7 +132,8 @@ impl Player {
             ProcessFault::Pause => {
                 nodes.retain(|id| !setup.cluster.is_paused(*id));
                 nodes = setup.cluster.pause_all(&nodes).await.map_err(|error| error.message)?;
-                Ending::Resume(nodes.iter().filter_map(|id| setup.cluster.pid(*id)).collect()) }
+                Ending::Resume(nodes.iter().filter_map(|id| setup.cluster.pid(*id)).collect())
+            }
             ProcessFault::Restart => {
                 nodes.retain(|id| setup.cluster.pid(*id).is_some());
                 stops.extend(nodes.iter().map(|id| setup.stop(*id)));
@@ -211,9 +222,10 @@ impl BegunFault {
                 return Ok(false);
             }
             Ending::Resume(pids) => {
-let same = self.nodes.iter().filter(|id| setup.cluster.pid(**id).is_some_and(|pid| pids.contains(&pid)));
-same.for_each(|id| _ = setup.cluster.resume(*id));
-}
+                let same =
+                    self.nodes.iter().filter(|id| setup.cluster.pid(**id).is_some_and(|pid| pids.contains(&pid)));
+                same.for_each(|id| _ = setup.cluster.resume(*id));
+            }
             Ending::Service(started) => setup.service.iter().for_each(|service| service.end_fault(started)),
             Ending::Client(client, fault) => setup.clients.iter().try_for_each(|it| it.end_fault(*client, *fault))?,
             Ending::Reconnect { proxy, links, fault, toggles_left } => {
