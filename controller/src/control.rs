@@ -11,7 +11,7 @@
 //!
 //! ```text
 //!   became active    control.activate(&image, now)             -> effects: probe every broker
-//!   a request        request.handle(&mut control, &image, now) -> Decision { records, response }
+//!   a request        request.handle(&mut control, &image, now) -> Decision { records, response, .. }
 //!   records applied  control.applied(&image, now)
 //!   a timer          control.sessions_mut().tick(now)          -> effects: probe, fence
 //! ```
@@ -34,6 +34,7 @@ mod slices;
 mod topics;
 mod users;
 
+pub use draft::UncleanElection;
 pub use sessions::{BrokerSessions, ProbeResult, SessionEffect};
 
 pub(crate) use draft::MetadataDraft;
@@ -63,6 +64,8 @@ pub struct ControllerStateConfig {
 pub struct Decision<R> {
     /// The metadata records to commit, in order.
     pub records: Vec<Record>,
+    /// The unclean leader elections among the records.
+    pub unclean_elections: Vec<UncleanElection>,
     /// The response to send after the commit.
     pub response: R,
 }
@@ -135,7 +138,7 @@ impl ControllerState {
     fn decide<O: Operation>(&self, image: &Image, operation: &O, now: MonotonicMillis) -> Decision<O::Response> {
         let mut draft = MetadataDraft::new(image, &self.config.properties);
         let response = operation.decide(self, &mut draft, now);
-        Decision { records: draft.into_records(), response }
+        draft.into_decision(response)
     }
 }
 

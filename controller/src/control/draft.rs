@@ -7,16 +7,42 @@
 //! Each record type requires a level of `metadata.version`. [`MetadataDraft::push`] panics if that level is not
 //! finalized.
 
+use super::Decision;
 use metadata::config::{ElectionConfig, Properties};
 use metadata::delta::Delta;
 use metadata::image::Image;
 use metadata::record::Record;
-use protocol::ids::MetadataOffset;
+use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, PartitionIndex};
+use std::sync::Arc;
+
+/// The election of a leader that may be missing committed records.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UncleanElection {
+    /// The name of the topic.
+    pub topic: Arc<str>,
+    /// The partition's index within the topic.
+    pub partition: PartitionIndex,
+    /// The elected replica.
+    pub leader: BrokerId,
+    /// The leader epoch that the election starts.
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// Returns the unclean leader election in a record, if any. `image` precedes the record.
+#[instrumentation::mutate]
+fn unclean_election(image: &Image, record: &Record) -> Option<UncleanElection> {
+    let Record::PartitionChange { topic_id, partition, .. } = *record else { return None };
+    let topic = image.topic(topic_id)?;
+    let state = topic.partition(partition)?;
+    let leader = state.unclean_leader(record)?;
+    Some(UncleanElection { topic: topic.name.clone(), partition, leader, leader_epoch: state.leader_epoch.next() })
+}
 
 /// Collects the records of one decision and applies them to a private copy of the image.
 pub(crate) struct MetadataDraft<'a> {
     delta: Delta,
     records: Vec<Record>,
+    unclean_elections: Vec<UncleanElection>,
     properties: &'a Properties,
 }
 
@@ -24,7 +50,7 @@ pub(crate) struct MetadataDraft<'a> {
 impl<'a> MetadataDraft<'a> {
     /// Creates an empty draft on top of `image`.
     pub fn new(image: &Image, properties: &'a Properties) -> Self {
-        Self { delta: Delta::new(image), records: Vec::new(), properties }
+        Self { delta: Delta::new(image), records: Vec::new(), unclean_elections: Vec::new(), properties }
     }
 
     /// Returns the image with all records so far applied.
@@ -55,6 +81,7 @@ impl<'a> MetadataDraft<'a> {
         let (needed, finalized) = (record.metadata_version(), self.image().features.metadata_version());
         let is_allowed = needed <= finalized || matches!(record, Record::FeatureLevel { .. });
         assert!(is_allowed, "{} needs metadata.version {needed}, not {finalized}", record.name());
+        self.unclean_elections.extend(unclean_election(self.delta.image(), &record));
         self.delta.apply(&record);
         self.records.push(record);
     }
@@ -68,6 +95,7 @@ impl<'a> MetadataDraft<'a> {
     /// Discards the records, for a request that failed or is validate-only.
     pub fn discard(&mut self) {
         self.records.clear();
+        self.unclean_elections.clear();
     }
 
     /// Discards the records if the request is validate-only.
@@ -77,8 +105,8 @@ impl<'a> MetadataDraft<'a> {
         }
     }
 
-    /// Returns the batch of records to propose.
-    pub fn into_records(self) -> Vec<Record> {
-        self.records
+    /// Returns the decision to commit these records and then send `response`.
+    pub fn into_decision<R>(self, response: R) -> Decision<R> {
+        Decision { records: self.records, unclean_elections: self.unclean_elections, response }
     }
 }

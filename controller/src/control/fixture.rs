@@ -72,7 +72,7 @@ impl Fixture {
 
     /// Handles a request, applies its records and checks the invariants after each.
     pub fn decide<O: Operation>(&mut self, operation: O) -> O::Response {
-        let Decision { records, response } = operation.handle(&mut self.control, &self.image, self.now);
+        let Decision { records, response, .. } = operation.handle(&mut self.control, &self.image, self.now);
         for record in &records {
             let before = self.image.clone();
             delta::apply(&mut self.image, before.offset(), record);

@@ -4,12 +4,12 @@
 //! or 512 KiB. `controller/src/control/slices.rs` splits a large request, and `controller/src/raft/parts.rs` sends a
 //! large entry in parts.
 
-use crate::control::{ControllerState, Decision, operations::Operation};
+use crate::control::{ControllerState, Decision, UncleanElection, operations::Operation};
 use bytes::Bytes;
 use metadata::{delta, image::Image, record::Record};
 use protocol::{
     error_code::ErrorCode,
-    ids::{MonotonicMillis, TopicPartition},
+    ids::MonotonicMillis,
     messages::BrokerHeartbeatRequest,
 };
 use runtime::sync::oneshot;
@@ -78,16 +78,17 @@ impl<O: Operation> QueuedRequest for Submission<O> {
         image: &Image,
         now: MonotonicMillis,
     ) -> Decision<Option<Completion>> {
-        let Decision { mut records, mut response } = self.operation.handle(control, image, now);
+        let Decision { mut records, mut unclean_elections, mut response } = self.operation.handle(control, image, now);
         let is_from_client = self.responder.is_some() && !O::IS_FROM_BROKER;
         if is_from_client && records.len() > O::RECORDS_MAX {
             (records, response) = (Vec::new(), self.operation.error_response(ErrorCode::PolicyViolation));
+            unclean_elections.clear();
         }
         let completion = self.responder.map(|responder| -> Completion {
             // The caller may have stopped waiting.
             Box::new(move |outcome| drop(responder.send(outcome.map(|()| response))))
         });
-        Decision { records, response: completion }
+        Decision { records, unclean_elections, response: completion }
     }
 }
 
@@ -151,20 +152,12 @@ pub struct DecisionBatch {
     responses: Vec<Completion>,
 }
 
-/// Logs a record if it is an unclean leader election, and returns whether it is. `image` precedes the record. The line
-/// is written before the commit, so that a failure of this controller cannot hide an election.
-fn log_unclean_election(image: &Image, record: &Record) -> bool {
-    let Record::PartitionChange { topic_id, partition, .. } = *record else { return false };
-    let Some((topic, state)) = image.topic(topic_id).zip(image.partition(TopicPartition { topic_id, partition }))
-    else {
-        return false;
-    };
-    let Some(leader) = state.unclean_leader(record) else { return false };
+/// Logs an election before its commit, so that a failure of this controller cannot hide it.
+fn log_unclean_election(UncleanElection { topic, partition, leader, leader_epoch }: &UncleanElection) {
     tracing::warn!(
-        topic = %topic.name, %partition, %leader, leader_epoch = %state.leader_epoch.next(),
+        %topic, %partition, %leader, %leader_epoch,
         "electing a leader uncleanly: it may be missing committed records"
     );
-    true
 }
 
 impl DecisionBatch {
@@ -178,16 +171,20 @@ impl DecisionBatch {
     ) -> Self {
         let mut batch = Self::default();
         let mut bytes = 0;
+        // Only a further request needs these in the image. None follows the many records of a large failover.
+        let mut previous_records = Vec::new();
         while batch.records.len() < RECORDS_SOFT_MAX && bytes < BYTES_SOFT_MAX {
             let Some(request) = queue.pop() else { break };
-            let decision = request.handle(control, &image, now);
-            for record in &decision.records {
-                batch.unclean_elections += u64::from(log_unclean_election(&image, record));
+            for record in &previous_records {
                 let offset = image.offset();
                 delta::apply(&mut image, offset, record);
             }
+            let decision = request.handle(control, &image, now);
+            decision.unclean_elections.iter().for_each(log_unclean_election);
+            batch.unclean_elections += decision.unclean_elections.len() as u64;
             batch.records.extend(decision.records.iter().map(Record::encode).inspect(|record| bytes += record.len()));
             batch.responses.extend(decision.response);
+            previous_records = decision.records;
         }
         batch
     }

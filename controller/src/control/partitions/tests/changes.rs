@@ -106,7 +106,7 @@ fn partition_in_recovery_is_unchanged_by_leader_balancing_and_removal_of_other_b
     remove_broker(&mut draft, BrokerId(2), RemovalKind::Unclean);
     remove_corrupt(&mut draft, BrokerId(2), &[("orders".into(), PartitionIndex(0))]);
     balance_leaders(&mut draft);
-    assert_eq!(draft.into_records()[1..], []);
+    assert_eq!(draft.into_decision(()).records[1..], []);
 }
 
 #[test]
