@@ -480,10 +480,11 @@ fn replicate(
     stop: Shutdown,
 ) -> impl Future<Output = ()> + Send + use<> {
     let (has_stores, mut serving) = (services.security.needs_refresh(), serving.clone());
+    let metadata = services.metadata.clone();
     async move {
         // An error means that the broker is stopping.
         if !has_stores || serving.wait_for(|is_serving| *is_serving).await.is_ok() {
-            fetchers.run(stop).await;
+            fetchers.run(metadata, stop).await;
         }
     }
 }

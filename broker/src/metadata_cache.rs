@@ -49,7 +49,7 @@ const MAX_WAIT: Duration = Duration::from_millis(500);
 const RESPONSE_GRACE: Duration = Duration::from_millis(700);
 /// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// How long a response waits for the image that ended its wait.
+/// The longest wait for an image on which some replicas have already acted.
 const PUBLICATION_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The maximum bytes of records per fetch.
 const BYTES_MAX: i32 = 4 << 20;

@@ -248,8 +248,9 @@ impl Partition {
             );
             return UpdateResult::BehindLog;
         }
+        // No periodic job depends on the marker, and a failover updates every idle replica.
         if update.leader.is_some()
-            && let Err(error) = replica.log.set_placeholder(false)
+            && let Err(error) = replica.log.untracked().set_placeholder(false)
         {
             self.fail(&mut replica, &error);
         }

@@ -44,15 +44,22 @@ impl ReplicaManager {
         if reconfigured.all_topics {
             self.configure_limits(image);
         }
-        self.reconcile_each(changes.partitions.iter().copied(), reconfigured.clone());
+        let (configs, have_brokers_changed) = (reconfigured.clone(), !changes.brokers.is_empty());
+        self.update_each(changes.partitions.iter().copied(), move |this, image, tp| {
+            this.reconcile(image, tp, &configs);
+            // A second pass over many replicas would find none of them in the CPU's cache.
+            if have_brokers_changed {
+                this.on_brokers_changed(tp);
+            }
+        });
         if !reconfigured.is_empty() {
             // Replicas whose partition also changed received both changes atomically above.
             self.reconfigure(&reconfigured, &changes.partitions);
         }
-        if !changes.brokers.is_empty() {
-            self.update_each(self.all().iter().map(|partition| partition.id()), |this, _, tp| {
-                this.on_brokers_changed(tp)
-            });
+        if have_brokers_changed {
+            let mut others: Vec<_> = self.replicas.lock().hosted.keys().copied().collect();
+            others.retain(|tp| !changes.partitions.contains(tp));
+            self.update_each(others, |this, _, tp| this.on_brokers_changed(tp));
             self.reconcile_leaderless(image);
         }
     }

@@ -3,6 +3,7 @@
 //! This module only applies the changes that `partitions` sends. It stops a fetcher that has no partitions left.
 
 use super::fetcher::{Fetcher, FetcherConfig, FetcherPartitions};
+use crate::metadata_cache::MetadataCache;
 use crate::partition::context::ReplicaContext;
 use crate::replica_manager::FetcherCommand;
 use collections::SortedMap;
@@ -56,7 +57,7 @@ impl FetcherManager {
     }
 
     /// Applies changes until shutdown is requested, and then aborts all fetchers.
-    pub async fn run(mut self, shutdown: Shutdown) {
+    pub async fn run(mut self, metadata: MetadataCache, shutdown: Shutdown) {
         loop {
             runtime::select! {
                 () = shutdown.requested() => return,
@@ -65,7 +66,9 @@ impl FetcherManager {
                     None => return,
                 }
             }
-            // The changes of one metadata batch arrive together. Apply them all, so that the first fetch includes them.
+            // Apply the changes of one image together. While they trickle in, a fetcher would keep cancelling its fetch
+            // for the next ones, and both brokers would visit all earlier ones again each time.
+            metadata.await_publication().await;
             while let Ok(change) = self.changes.try_recv() {
                 self.apply(change);
             }

@@ -7,11 +7,7 @@
 use crate::control::{ControllerState, Decision, UncleanElection, operations::Operation};
 use bytes::Bytes;
 use metadata::{delta, image::Image, record::Record};
-use protocol::{
-    error_code::ErrorCode,
-    ids::MonotonicMillis,
-    messages::BrokerHeartbeatRequest,
-};
+use protocol::{error_code::ErrorCode, ids::MonotonicMillis, messages::BrokerHeartbeatRequest};
 use runtime::sync::oneshot;
 use std::collections::VecDeque;
 

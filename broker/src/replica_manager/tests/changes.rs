@@ -4,6 +4,7 @@ use super::*;
 use crate::partition::fetching::{FetchAttempt, FetchLimits};
 use crate::partition::isr::FollowerFetch;
 use crate::partition::state::{FetchOrigin, FetchPosition};
+use futures_util::FutureExt;
 
 /// Starts a broker that leads `orders`, whose other replica is not in the ISR.
 async fn leader() -> (Fixture, Arc<Partition>) {
@@ -55,6 +56,48 @@ fn jobs_visit_only_changed_replicas() {
             assert_eq!(visits(&broker, job), [tp(1)], "{job:?}");
         }
     });
+}
+
+#[test]
+fn new_leader_schedules_no_job_for_idle_follower() {
+    run(|| async {
+        let (mut broker, partition) = leader().await;
+        Job::ALL.into_iter().for_each(|job| drop(visits(&broker, job)));
+        broker.publish(&[leader_change(1, Some(2), &[1, 2])]);
+        assert!(!partition.status().is_leader);
+        for job in Job::ALL {
+            assert_eq!(visits(&broker, job).len(), 0, "{job:?}");
+        }
+    });
+}
+
+#[test]
+fn fencing_ends_wait_for_follower_whether_or_not_partition_changes_too() {
+    for is_partition_changed in [true, false] {
+        run(move || async move {
+            let (mut broker, partition) = leader().await;
+            let (broker_id, broker_epoch) = (BrokerId(2), BrokerEpoch(broker.image.offset().0));
+            broker.publish(&[Record::RegisterBroker {
+                broker_id,
+                incarnation_id: incarnation(100),
+                listeners: Vec::new(),
+                rack: None,
+                directories: Vec::new(),
+                fenced: false,
+                controlled_shutdown: false,
+                features: SortedMap::new(),
+            }]);
+            append(&partition);
+            let deletion = partition.delete_records(Some(Offset(1))).unwrap();
+            let mut waiting = std::pin::pin!(deletion.wait_for_replicas(time::now() + Duration::from_secs(60)));
+            assert!(waiting.as_mut().now_or_never().is_none());
+            let TopicPartition { topic_id, partition } = tp(1);
+            let change = Record::ReplicaDirectory { topic_id, partition, broker_id, directory: DirectoryId::LOST };
+            let other = if is_partition_changed { change } else { Record::NoOp };
+            broker.publish(&[Record::FenceBroker { broker_id, broker_epoch }, other]);
+            assert_eq!(waiting.await.unwrap(), Offset(1));
+        });
+    }
 }
 
 #[test]
