@@ -103,18 +103,37 @@ impl SegmentScanner {
         Ok(self.damaged_header(start)?.map(|(header, _)| header).filter(|header| start + header.size() as u64 == end))
     }
 
-    /// Returns the end offset of an intact batch with which the file seems to end, behind the damaged one at `position`.
-    /// It may be part of a record, so it only shows which offsets the log must not give up without asking.
-    pub fn hidden_end(&mut self, position: u64) -> io::Result<Option<Offset>> {
-        let tail = self.reader.bytes(position.max(self.size.saturating_sub(ONE_BIT_BYTES_MAX))..self.size)?;
-        let mut batches = (0..tail.len()).filter_map(|at| Some((BatchHeader::parse(&tail[at..]).ok()?, &tail[at..])));
-        let Some((last, batch)) = batches.find(|(header, rest)| header.size() == rest.len()) else { return Ok(None) };
-        let SegmentFacts { expected, epochs, .. } = &self.facts;
-        let is_intact = position + (batch.len() as u64) < self.size
-            && validate_header(&last, &BatchConstraints { allow_gaps: true, ..*expected }).is_ok()
-            && epochs.epoch_for(last.base_offset).max(expected.last_epoch) == Some(last.leader_epoch)
-            && check_crc(&last, batch).is_ok();
-        Ok(is_intact.then(|| last.next_offset()))
+    /// Searches damage that ends the file, and returns the offset after its last intact batch before any torn write.
+    /// That may be part of a record, so it only shows which offsets the log must not give up without asking.
+    pub fn hidden_end(&mut self, damage: &Damage) -> io::Result<Offset> {
+        let (mut from, mut end, first) = (damage.positions.start, damage.offsets.start, self.facts.expected);
+        // The position, and its offset if the header before it shows that.
+        let (mut at, mut offset) = (from, Some(end));
+        while at + HEADER_BYTES as u64 <= self.size {
+            let allow_gaps = first.allow_gaps || offset.is_none();
+            let expected = BatchConstraints { offset: offset.unwrap_or(end), allow_gaps, ..first };
+            let restored = if at == from { self.damaged_header(at)? } else { None };
+            let bytes = self.reader.bytes(at..self.size.min(at + SECTOR_BYTES))?;
+            let stored = BatchHeader::parse(bytes).ok().filter(|header| validate_header(header, &expected).is_ok());
+            // The records of a batch with a plausible header are not searched, even if the file ends among them.
+            let Some(header) = restored.map(|(header, _)| header).or(stored) else {
+                let is_lost = at.is_multiple_of(SECTOR_BYTES) && bytes.iter().all(|byte| *byte == 0);
+                (at, offset) = (if is_lost { self.size } else { at + 1 }, None);
+                continue;
+            };
+            let epoch = self.facts.epochs.epoch_for(header.base_offset).max(first.last_epoch);
+            let (next, base) = (at + header.size() as u64, offset.unwrap_or(header.base_offset));
+            let count = i64::from(header.last_offset_delta) + 1;
+            offset = (count > 0 && count == i64::from(header.record_count)).then(|| base.plus(count));
+            if at > damage.positions.start && epoch == Some(header.leader_epoch) && self.verify(at, &expected)?.is_ok() {
+                if from < at && self.is_torn(&Damage { offsets: end..header.base_offset, positions: from..at })? {
+                    break;
+                }
+                (from, end, offset) = (next, header.next_offset(), Some(header.next_offset()));
+            }
+            at = next;
+        }
+        Ok(end)
     }
 
     /// Returns whether a crash explains damage in bytes that were not synced: the file ends early, or a sector

@@ -100,7 +100,7 @@ impl SegmentScrub {
             indexed,
             epochs: self.epochs,
             are_epochs_current: true,
-            known: self.known,
+            known: self.known.clone(),
             synced_below: end,
             following: None,
         };
@@ -115,6 +115,13 @@ impl SegmentScrub {
                     (found.offsets.end, found.positions.end)
                 }
             };
+        }
+        // A split in the lost end of a file must stay too, or the repair would repeat it forever.
+        for known in self.known {
+            if known.positions.start == rest.positions.start && known.positions.end < self.size {
+                (rest.offsets.start, rest.positions.start) = (known.offsets.end, known.positions.end);
+                damage.push(known);
+            }
         }
         if !rest.positions.is_empty() || !rest.offsets.is_empty() && self.ends_with_batch {
             damage.push(rest);
@@ -155,7 +162,7 @@ impl Log {
         self.is_read_only
     }
 
-    /// Whether damage ends the log at its recovery point, so that its bytes may have later records.
+    /// Whether damage ends the log after a crash, so that its bytes may have later records.
     pub fn may_hide_records(&self) -> bool {
         self.is_read_only && self.hides_tail
     }

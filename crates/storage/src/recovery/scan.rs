@@ -207,8 +207,7 @@ impl LogLoader {
             tracing::error!(path, position = segment.size, reason, "log corruption detected");
             let epoch = scanner.only_batch(&damage).map_err(failed)?.map(|header| header.leader_epoch);
             skipped.may_start_epoch |= epoch.is_none() || epoch != self.epochs.latest().map(|entry| entry.leader_epoch);
-            let is_end_unknown = ends_log && damage.offsets.end == self.synced_end();
-            self.hides_tail = is_end_unknown && !self.is_clean && epoch.is_none() && !damage.positions.is_empty();
+            self.hides_tail = ends_log && !self.is_clean && epoch.is_none() && !damage.positions.is_empty();
             segment.push_damage(damage);
         };
         if let (Ok(written_at), true) = (written_at, is_rewritten) {
@@ -222,10 +221,8 @@ impl LogLoader {
     /// that it hides.
     fn is_torn(&self, scanner: &mut SegmentScanner, damage: &mut Damage, ends_log: bool) -> std::io::Result<bool> {
         if ends_log {
-            damage.offsets.end = scanner.hidden_end(damage.positions.start)?.unwrap_or(Offset::ZERO);
-            if self.is_clean || damage.offsets.end <= self.synced_end() || scanner.is_torn(damage)? {
-                damage.offsets.end = self.synced_end();
-            }
+            let hidden_end = if self.is_clean { Offset::ZERO } else { scanner.hidden_end(damage)? };
+            damage.offsets.end = hidden_end.max(self.synced_end());
             return Ok(damage.offsets.is_empty());
         }
         let is_torn = damage.offsets.start >= self.synced_below && scanner.is_torn(damage)?;

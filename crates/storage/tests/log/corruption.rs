@@ -408,7 +408,7 @@ fn scrub_reports_neighbours_with_same_wrong_leader_epoch() {
     });
 }
 
-fn batch_with_value(value: &[u8]) -> Vec<u8> {
+pub fn batch_with_value(value: &[u8]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(NOW, None, Some(value), &[]);
     builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec()

@@ -1,7 +1,7 @@
 //! Exhaustive tests of the rule for damage: the log keeps its bytes, offsets and leader epochs, and each read returns
 //! either the original batches, or an error for an offset that a scrub reports.
 
-use crate::support::*;
+use crate::{corruption::batch_with_value, support::*};
 use gregor_storage::{Log, LogConfig, LogSlice, ReadError, RecoveryMode};
 use protocol::{
     ids::{LeaderEpoch, Offset},
@@ -243,6 +243,50 @@ fn destroyed_headers_keep_log_end_and_sizes_of_their_copies_lead_to_later_batche
             if !original.has_gaps {
                 original.check_reads(&mut log, &original.model, &case);
             }
+        }
+    });
+}
+
+#[test]
+fn destroyed_header_keeps_offsets_up_to_last_intact_batch_before_torn_write() {
+    // What else happens to six batches of equal size, of which the second has a destroyed header, and the log end.
+    type Change = fn(&mut Vec<u8>, usize);
+    let cases: [(Change, i64); 6] = [
+        (|_, _| {}, 6),
+        (|bytes, size| bytes[3 * size + 9] ^= 1, 6),
+        (|bytes, size| bytes[5 * size + 7] ^= 2, 5),
+        (|bytes, size| bytes[5 * size + 100] ^= 1, 5),
+        (|bytes, size| bytes.truncate(6 * size - 1), 5),
+        (|bytes, size| bytes[4 * size..5 * size].fill(0), 4),
+    ];
+    for (case, (change, end)) in cases.into_iter().enumerate() {
+        simulated(1, move |disk, device| async move {
+            let mut log = create(&disk, LogConfig::default()).await;
+            // The zeros in an intact batch are no lost sector.
+            for byte in [1, 1, 0, 1, 1, 1] {
+                leader_append(&mut log, batch_with_value(&[byte; 1100]), 0).expect("disk is healthy");
+            }
+            let (path, size) = (&segments(&device)[0], log.size() as usize / 6);
+            let mut bytes = device.written(path).expect("file should exist");
+            bytes[size..][..70].fill(0xa5);
+            change(&mut bytes, size);
+            disk.write_atomically(path, &bytes).await.expect("disk is healthy");
+            let mut log = open(&disk, LogConfig::default(), CHECK_ALL).await.expect("log should open");
+            assert_eq!(log.log_end_offset(), Offset(end), "case {case}");
+            assert!(log.split_damage(Offset(1)..Offset(2), size as u64));
+            scrub(&mut log);
+            assert!(log.damage().iter().all(|damage| !damage.contains(&Offset(2))), "case {case}");
+        });
+    }
+}
+
+#[test]
+fn split_in_lost_end_of_file_is_not_repeated() {
+    with_logs(3, |original| async move {
+        let (mut log, _) = original.open_damaged(When::Running, 0, Some(&[])).await;
+        for is_new in [true, false] {
+            scrub(&mut log);
+            assert_eq!(log.split_damage(Offset(0)..Offset(2), BATCH_BYTES as u64), is_new);
         }
     });
 }
