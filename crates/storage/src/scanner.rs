@@ -125,7 +125,8 @@ impl SegmentScanner {
             let (next, base) = (at + header.size() as u64, offset.unwrap_or(header.base_offset));
             let count = i64::from(header.last_offset_delta) + 1;
             offset = (count > 0 && count == i64::from(header.record_count)).then(|| base.plus(count));
-            if at > damage.positions.start && epoch == Some(header.leader_epoch) && self.verify(at, &expected)?.is_ok() {
+            if at > damage.positions.start && epoch == Some(header.leader_epoch) && self.verify(at, &expected)?.is_ok()
+            {
                 if from < at && self.is_torn(&Damage { offsets: end..header.base_offset, positions: from..at })? {
                     break;
                 }

@@ -222,6 +222,37 @@ fn replicas_with_different_destroyed_headers_repair_each_other_after_crash_of_al
 }
 
 #[test]
+fn read_only_leader_hands_over_to_damaged_but_writable_replica() {
+    let nodes = TestCluster::start("handover", 3);
+    nodes.ok("topic create orders -p 1 --config min.insync.replicas=3 --config internal.segment.bytes=150");
+    ["a\n", "b\n", "c\n"].iter().for_each(|line| nodes.produce("orders", line));
+    assert!(nodes.cluster(&["stop"]).status.success());
+    let folder = |node: i32| nodes.folder.join(format!("node-{node}/data/orders-0"));
+    for node in 1..=3 {
+        flip_field(&folder(node), Field::ClosedSegment(61));
+        // Without the index, log recovery finds the damage.
+        fs::remove_file(files_with(&folder(node), ".log")[0].with_extension("index")).expect("the index exists");
+    }
+    for node in [1, 2] {
+        fs::write(folder(node).join("unrecovered"), "").expect("the file is written");
+    }
+    let await_leader = |is_writable: bool| {
+        let leads = |_| {
+            std::thread::sleep(Duration::from_millis(200));
+            let output = nodes.gregor(&["topic", "repair", "orders", "-o", "json"]).output().expect("the binary runs");
+            let rows: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout).unwrap_or_default();
+            rows.iter().any(|row| row["role"] == "leader" && row["writable"] == is_writable)
+        };
+        assert!((0..300).any(leads), "{}", nodes.ok("topic repair orders"));
+    };
+    nodes.cluster(&["start"]);
+    nodes.cluster(&["stop", "3"]);
+    await_leader(false);
+    nodes.cluster(&["start"]);
+    await_leader(true);
+}
+
+#[test]
 fn only_replica_keeps_damaged_batch_until_operator_accepts_its_loss() {
     let nodes = TestCluster::start("repair", 1);
     let (data, accept) = (nodes.folder.join("node-1/data"), "topic repair orders --partition 0 --accept-data-loss");
