@@ -108,15 +108,22 @@ impl FutureLog<'_> {
         let (source, chunk) = match plan.next_step(self.position) {
             Step::Copy(source, to) => {
                 self.partition.set_repair_status(RepairStatus::Rebuilding);
-                let Some(chunk) = self.read(source, from..to, &own.log).await else {
+                // An accepted loss allows a source that may miss a deletion, but only as the last resort.
+                if self.position.continued_from(source).is_none()
+                    && let Some(found) = self.read_joinable(&plan, &own.log).await
+                {
+                    found
+                } else if let Some(chunk) = self.read(source, from..to, &own.log).await {
+                    (source, chunk)
+                } else {
                     time::sleep(POLL_INTERVAL).await;
                     return Ok(None);
-                };
-                (source, chunk)
+                }
             }
             Step::Join => {
                 let Some(found) = self.read_joinable(&plan, &own.log).await else {
-                    return Ok(Some(RepairStatus::NoIntactCopy));
+                    let has_learned = self.verify_hidden_batches(&sources, &own.log).await;
+                    return Ok((!has_learned).then_some(RepairStatus::NoIntactCopy));
                 };
                 self.partition.set_repair_status(RepairStatus::Rebuilding);
                 found
