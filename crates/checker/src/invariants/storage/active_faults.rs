@@ -32,7 +32,7 @@ impl ActiveFaults {
                 self.active.insert(*id, nodes.clone());
             }
             ClusterEvent::FaultBegan { id, .. } => drop(self.active.insert(*id, Vec::new())),
-            ClusterEvent::FaultEnded { id, .. } => drop(self.active.remove(id)),
+            ClusterEvent::FaultEnded { id, .. } if self.active.contains_key(id) => drop(self.active.remove(id)),
             ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => drop(self.down.insert(*broker)),
             ClusterEvent::Started { broker } | ClusterEvent::NodeLost { broker } => drop(self.down.remove(broker)),
             _ => return,
