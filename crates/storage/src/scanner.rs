@@ -115,7 +115,8 @@ impl SegmentScanner {
             let restored = if at == from { self.damaged_header(at)? } else { None };
             let bytes = self.reader.bytes(at..self.size.min(at + SECTOR_BYTES))?;
             let stored = BatchHeader::parse(bytes).ok().filter(|header| validate_header(header, &expected).is_ok());
-            // The records of a batch with a plausible header are not searched, even if the file ends among them.
+            // The records of a batch with a plausible header are not searched. Only the first counts as cut short.
+            let stored = stored.filter(|it| at == damage.positions.start || at + it.size() as u64 <= self.size);
             let Some(header) = restored.map(|(header, _)| header).or(stored) else {
                 let is_lost = at.is_multiple_of(SECTOR_BYTES) && bytes.iter().all(|byte| *byte == 0);
                 (at, offset) = (if is_lost { self.size } else { at + 1 }, None);

@@ -251,9 +251,10 @@ fn destroyed_headers_keep_log_end_and_sizes_of_their_copies_lead_to_later_batche
 fn destroyed_header_keeps_offsets_up_to_last_intact_batch_before_torn_write() {
     // What else happens to six batches of equal size, of which the second has a destroyed header, and the log end.
     type Change = fn(&mut Vec<u8>, usize);
-    let cases: [(Change, i64); 6] = [
+    let cases: [(Change, i64); 7] = [
         (|_, _| {}, 6),
         (|bytes, size| bytes[3 * size + 9] ^= 1, 6),
+        (|bytes, size| [9, 100].into_iter().for_each(|at| bytes[3 * size + at] ^= 1), 6),
         (|bytes, size| bytes[5 * size + 7] ^= 2, 5),
         (|bytes, size| bytes[5 * size + 100] ^= 1, 5),
         (|bytes, size| bytes.truncate(6 * size - 1), 5),
