@@ -8,7 +8,10 @@ mod validation;
 
 pub(crate) use validation::BatchConstraints;
 
-use crate::{batch_reader::BatchReader, gap_index::GapEntries, leader_epochs::LeaderEpochs, segment::Damage};
+use crate::{
+    batch_reader::BatchReader, cleaner::DECOMPRESSED_BYTES_MAX, gap_index::GapEntries, leader_epochs::LeaderEpochs,
+    segment::Damage,
+};
 use protocol::{
     compression::Compression,
     ids::Offset,
@@ -26,8 +29,6 @@ const LENGTH_AT: Range<usize> = 8..12;
 const SECTOR_BYTES: u64 = 512;
 /// The largest batch that is tested for a single flipped bit. In a larger one, too many other errors look like that.
 const ONE_BIT_BYTES_MAX: u64 = 2 << 20;
-/// The most that is decompressed to confirm the length of a damaged batch.
-const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 
 /// The next part of a segment file.
 pub(crate) enum Found {

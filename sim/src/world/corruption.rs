@@ -159,7 +159,14 @@ impl SimCluster {
         let found = wanted.map(|at| segments[at]).filter_map(|(directory, segment)| {
             let tp = self.partition_in(disk, directory)?;
             let path = format!("{directory}/{segment}.log");
-            let allowed = self.ledger().may_corrupt(BrokerId(id), tp, &at_risk);
+            // The cleaner may have read the segment already, and would then replace it with a copy without the corruption.
+            let is_its_copy = |file: &String| {
+                file.strip_suffix(".cleaned")
+                    .and_then(|it| it.split_once('/'))
+                    .is_some_and(|(other, first)| other == directory && first.get(..segment.len()) <= Some(segment))
+            };
+            let is_being_cleaned = kind == SegmentKind::Closed && files.iter().any(is_its_copy);
+            let allowed = !is_being_cleaned && self.ledger().may_corrupt(BrokerId(id), tp, &at_risk);
             allowed.then(|| Candidate { disk: disk.clone(), name: directory.to_owned(), tp, path })
         });
         found.collect()

@@ -12,6 +12,7 @@ use crate::{
     directory,
     error::{LogError, ReadError},
     gap_index::GapIndex,
+    index::partition_point,
     leader_epochs::LeaderEpochs,
     markers::Marker,
     offset_index::OffsetIndex,
@@ -132,15 +133,8 @@ impl SegmentScrub {
 
 /// Returns how many of its first `size` bytes a file still has. [`File::len`] knows only what this process has written.
 fn readable_size(file: &File, size: u64) -> io::Result<u64> {
-    let (mut least, mut most, mut tried) = (0, size, size);
-    while least < most {
-        match file.read_at(&mut [0], tried - 1)? {
-            0 => most = tried - 1,
-            _ => least = tried,
-        }
-        tried = (least + most).div_ceil(2);
-    }
-    Ok(least)
+    let has_byte = |at: usize| Ok(file.read_at(&mut [0], at as u64)? > 0);
+    Ok(partition_point(size as usize, has_byte)? as u64)
 }
 
 impl Log {
