@@ -112,10 +112,10 @@ impl Partition {
         })
     }
 
-    /// Checkpoints the leader epochs in the background if the batch at `offset` is the first of its epoch, so that log
+    /// Checkpoints the leader epochs in the background if a batch from `offset` on starts an epoch, so that log
     /// recovery has a second source for it. A failover thus writes nothing for idle partitions.
     pub(super) fn checkpoint_new_epoch(self: &Arc<Self>, replica: &Replica, offset: Offset) {
-        if replica.log.epochs().last().is_some_and(|latest| latest.start_offset == offset) {
+        if replica.log.epochs().last().is_some_and(|latest| latest.start_offset >= offset) {
             let (partition, written, moves) = (self.clone(), replica.log.sync_epochs(), replica.moves);
             task::spawn("leader-epoch-checkpoint", async move {
                 let Err(error) = written.await else { return };

@@ -199,6 +199,9 @@ impl Partition {
             }
             return Err(error.into());
         }
+        if !records.is_empty() {
+            self.checkpoint_new_epoch(&replica, before);
+        }
         self.traffic.replication_bytes_in.add(records.len() as u64);
         let log_end_offset = replica.log.log_end_offset();
         if replica.state.on_follower_append(log_end_offset, data.high_watermark).is_some() {

@@ -450,6 +450,8 @@ fn follower_discards_last_epoch_when_last_leader_epoch_is_corrupt() {
             follower.partition.append_as_follower(&position, &data).map(|result| result.is_current)
         };
         assert!(append(&records).unwrap());
+        time::sleep(Duration::from_secs(1)).await;
+        assert!(follower.sim_disk.durable("orders-0/leader-epoch-checkpoint").unwrap().ends_with(b"\n5 0\n"));
         for log_end_offset in [1, 0] {
             assert!(append(&second).unwrap());
             assert_eq!(follower.partition.status().log_end_offset, Offset(log_end_offset), "it is quarantined first");
