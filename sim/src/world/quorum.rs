@@ -28,7 +28,9 @@ impl SimCluster {
 
     /// Returns whether every controller votes, and none is about to be removed.
     pub(super) fn has_all_voters(&self) -> bool {
-        self.voter_catching_up().is_none() && !self.dynamic_quorum.has_removed_voter()
+        self.voter_catching_up().is_none()
+            && !self.dynamic_quorum.has_removed_voter()
+            && !self.ledger().has_leaving_voter()
     }
 
     /// Returns whether the quorum can tolerate another change. A voter may need all other voters in order to catch up.

@@ -54,10 +54,16 @@ impl Ledger {
         }
     }
 
-    /// Returns whether a node has applied all committed metadata in each of its roles.
+    /// Returns whether a node has applied all committed metadata in each of its roles, and is not ahead of a restored
+    /// quorum.
     pub fn has_all_metadata(&self, node: BrokerId) -> bool {
         let roles = self.metadata.range((node, false)..=(node, true));
-        roles.clone().next().is_some() && roles.into_iter().all(|(_, next)| *next >= self.image.offset())
+        roles.clone().next().is_some() && roles.into_iter().all(|(_, next)| *next == self.image.offset())
+    }
+
+    /// Returns whether the removal of a voter was requested, and may still take effect.
+    pub fn has_leaving_voter(&self) -> bool {
+        !self.leaving_voters.is_empty()
     }
 
     pub(super) fn controller_event(&mut self, node: BrokerId, event: &ControllerEvent) {

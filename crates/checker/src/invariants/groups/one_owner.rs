@@ -10,7 +10,7 @@ use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, L
 use crate::ledger::Exemption;
 use broker_event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
-use groups::record::Record;
+use groups::record::{ClassicGroupValue, Record};
 use protocol::ids::TopicId;
 
 /// Detects partitions that two members of a group own at the same time.
@@ -74,6 +74,9 @@ impl Check for OneOwner {
                 owned.extend(
                     partitions.iter().map(|tp| (tp.clone(), ledger.image.topic_by_name(&tp.topic).map(|it| it.id))),
                 );
+                if is_of_deleted_group(ledger, &member.group, id, *generation) {
+                    return Ok(());
+                }
                 let owners = self.owners.entry((member.group.clone(), *generation)).or_default();
                 for tp in owned.keys() {
                     let owner = owners.entry(tp.clone()).or_insert_with(|| member.clone());
@@ -160,6 +163,17 @@ impl OneOwner {
     }
 }
 
+/// Returns whether a late response has made a member part of a classic group that is deleted by now. Its generation
+/// only has the same number as one of the new group.
+fn is_of_deleted_group(ledger: &Ledger, group: &str, id: &str, generation: i32) -> bool {
+    let records = || ledger.groups.classic(group).rev().map(|(_, value)| value);
+    let has_member =
+        |it: &ClassicGroupValue| it.generation.0 == generation && it.members.iter().any(|member| *member.member == *id);
+    records()
+        .position(|value| value.is_some_and(has_member))
+        .is_some_and(|later| records().take(later).any(|value| value.is_none()))
+}
+
 /// Returns the member epoch and the topic of each record that assigns a partition of this name to a member of a
 /// consumer group, latest first.
 fn assigned_topics<'a>(
@@ -215,6 +229,22 @@ mod tests {
         assert!(fixture().member(assigned(2, 4, vec![orders_name()])).verdict.is_ok());
         assert!(fixture().member(assigned(2, 3, vec![])).verdict.is_ok());
         assert!(fixture().member(assigned(2, 3, vec![orders_name()])).verdict.is_err());
+    }
+
+    #[test]
+    fn late_assignment_conflicts_only_with_generation_of_same_group() {
+        let is_allowed = |is_deleted: bool| {
+            let first = generation_with_member(1, "", None);
+            let tombstone = is_deleted.then(|| Record::ClassicGroup { group: first.group().clone(), value: None });
+            let records = [first].into_iter().chain(tombstone).chain([generation_with_member(1, "b", None)]).collect();
+            let action = MemberAction::Assigned { id: "b".into(), generation: 1, partitions: vec![orders_name()] };
+            let fixture = Fixture::new(INVARIANT)
+                .cluster()
+                .groups(0, 1, records)
+                .member(MemberEvent { member: member(2), action });
+            fixture.member(assigned(1, 1, vec![orders_name()])).verdict.is_ok()
+        };
+        assert_eq!([false, true].map(is_allowed), [false, true]);
     }
 
     #[test]
