@@ -208,6 +208,12 @@ impl TestCluster {
         if power_loss {
             node.sim_disk.power_loss();
         }
+        // No process ends here, so the old log's tasks would share their temporary files with the new one's.
+        node.partition.replica.lock().log.abandon();
+        let running = node.partition.replica.lock().log.wait_for_tasks();
+        if let Some(running) = running {
+            running.await;
+        }
         let (sim_disk, incarnation) = (node.sim_disk.clone(), node.incarnation + 1);
         drop(node);
         self.nodes.insert(id, Node::start(id, sim_disk, incarnation).await);
@@ -469,7 +475,12 @@ impl TestCluster {
         }
         let isr: SortedSet<BrokerId> = self.state().isr.into_iter().collect();
         if isr != SortedSet::from(REPLICAS) {
-            return Err(format!("the final ISR is only {isr:?}"));
+            let logs: Vec<_> = self
+                .nodes
+                .values()
+                .map(|it| (it.partition.status().log_end_offset, it.partition.is_offline()))
+                .collect();
+            return Err(format!("the final ISR is only {isr:?}; log end offsets and whether offline: {logs:?}"));
         }
         let newest = self.waiting.iter().map(|(offset, ..)| *offset).min();
         if let Some(stuck) = newest.filter(|stuck| self.acknowledged.keys().any(|later| later > stuck)) {
