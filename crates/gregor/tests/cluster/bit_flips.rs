@@ -193,9 +193,12 @@ fn flipped_bits_on_one_replica_lose_no_record_after_clean_stop() {
 
 fn kill_all(nodes: &TestCluster) {
     let pid = |node| fs::read_to_string(nodes.folder.join(format!("node-{node}/pid"))).expect("the node has run");
-    let pids = [1, 2, 3].map(|node| rustix::process::Pid::from_raw(pid(node).trim().parse().unwrap()).unwrap());
+    let pids = [1, 2, 3].map(|node| {
+        rustix::process::Pid::from_raw(pid(node).trim().parse().expect("it is a number")).expect("it is not 0")
+    });
     // No node may see another one die, or the last would be the only in-sync replica.
-    pids.iter().for_each(|pid| rustix::process::kill_process(*pid, rustix::process::Signal::STOP).unwrap());
+    pids.iter()
+        .for_each(|pid| rustix::process::kill_process(*pid, rustix::process::Signal::STOP).expect("the node runs"));
     ["1", "2", "3"].iter().for_each(|node| assert!(nodes.cluster(&["kill", node]).status.success()));
 }
 
