@@ -33,6 +33,12 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
+    /// Returns whether the file `name` has exactly these entries and their checksum. Unlike in a file that is lost or
+    /// from Kafka, a missing entry then means offset 0.
+    pub fn is_stored(&self, disk: &Disk, name: &str) -> bool {
+        read_if_present(disk, name).is_ok_and(|bytes| bytes.is_some_and(|bytes| bytes == self.encode().as_bytes()))
+    }
+
     /// Returns the checkpointed offset of a partition, if there is one.
     pub fn get(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
         self.offsets.get(&(topic.to_owned(), partition)).copied()

@@ -135,7 +135,7 @@ pub(crate) async fn open(
     disk: &Disk,
     directory: &str,
     config: LogConfig,
-    (recovery, log_start_offset): (RecoveryMode, Offset),
+    (recovery, log_start_offset): (RecoveryMode, Option<Offset>),
     now: WallMillis,
 ) -> Result<Log, LogError> {
     let partition = read_partition_metadata(disk, directory)?;
@@ -165,7 +165,7 @@ pub(crate) async fn open(
 
 /// Opens the closed copy that has just taken the name of `old`. Blocks.
 pub(crate) fn reopen(old: &Log, now: WallMillis) -> Result<Log, LogError> {
-    let start = (RecoveryMode::Clean, old.log_start_offset);
+    let start = (RecoveryMode::Clean, Some(old.log_start_offset));
     let loaded = load(|| LogLoader::new((&old.disk, &old.directory), old.partition, &old.config, start, now))?;
     if let Some((base, position)) = loaded.torn.first() {
         return Err(corrupt(&stem(&old.directory, *base), *position, "the copy is incomplete"));
@@ -240,7 +240,7 @@ struct LogLoader {
     config: LogConfig,
     now: WallMillis,
     /// The checkpointed log start offset.
-    log_start_offset: Offset,
+    log_start_offset: Option<Offset>,
     /// The checkpointed recovery point, or zero after a clean shutdown.
     recovery_point: Offset,
     /// The offset below which all records are known to be synced.
@@ -284,7 +284,7 @@ impl LogLoader {
         (disk, directory): (&Disk, &str),
         partition: TopicPartition,
         config: &LogConfig,
-        (recovery, log_start_offset): (RecoveryMode, Offset),
+        (recovery, log_start_offset): (RecoveryMode, Option<Offset>),
         now: WallMillis,
     ) -> Self {
         let (recovery_point, synced_below) = match recovery {
@@ -330,7 +330,7 @@ impl LogLoader {
 
     fn load(mut self, scans_all: bool) -> Result<LoadedLog, LogError> {
         let mut bases = self.find_segments()?;
-        self.drop_deleted(&mut bases, self.log_start_offset)?;
+        self.drop_deleted(&mut bases, self.log_start_offset.unwrap_or(Offset::ZERO))?;
         let stored = self.read_epochs()?;
         self.restore_first_segment(&mut bases, stored.as_ref())?;
         if let Some(to) = self.truncated_to().filter(|_| !self.is_clean) {
@@ -441,7 +441,7 @@ impl LogLoader {
     }
 
     /// Creates an empty segment in place of lost ones at the start of the log. The log started at the checkpointed log
-    /// start offset or at its first leader epoch, whichever is later. Without the leader epochs, the indexes of a lost
+    /// start offset or at its first leader epoch, whichever is later. Without both, the indexes of a lost
     /// segment stand in for them. The new segment has no indexes, unlike one that has rolled, so later starts do not take
     /// it for a torn write.
     fn restore_first_segment(
@@ -455,9 +455,9 @@ impl LogLoader {
             Some(epochs) => epochs.entries().first().map(|it| it.start_offset),
             // An interrupted full truncation leaves the same files.
             None if bases.is_empty() || self.has(Marker::Truncated(Offset::ZERO)) => None,
-            None => indexes.map(|(base, _)| *base).min(),
+            None => self.log_start_offset.or(indexes.map(|(base, _)| *base).min()),
         };
-        let start = start.map(|start| start.max(self.log_start_offset));
+        let start = start.and(start.max(self.log_start_offset));
         if bases.first().is_none_or(|first| start.is_some_and(|start| start < *first)) {
             bases.insert(0, start.unwrap_or(Offset::ZERO));
             let stem = stem(&self.directory, bases[0]);
