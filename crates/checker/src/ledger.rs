@@ -193,6 +193,10 @@ pub struct Ledger {
     pub default_retention: (Option<u64>, Option<u64>),
     /// The lowest `delete.retention.ms` that any broker sets for topics without their own.
     pub default_delete_retention_ms: Option<u64>,
+    /// The lowest `producer.id.expiration.ms` that any broker sets, in nanoseconds.
+    pub producer_expiration: Option<u64>,
+    /// The offsets of the retries that were appended again because their producer's state had expired.
+    pub expired_retries: SortedMap<TopicPartition, SortedSet<Offset>>,
     /// The virtual time of the latest event, in nanoseconds.
     pub now: u64,
     /// The lowest `min.insync.replicas` ever configured for each topic that was created with that config.

@@ -243,6 +243,9 @@ impl Explainer<'_> {
         let mut options = writers.map(|load| load.options(self.scenario.cluster.defaults).producer());
         match options.all(|options| options.idempotent) {
             false => format!("{what} The producer is not idempotent."),
+            true if self.ledger.expired_retries.contains_key(&affected.tp) => {
+                format!("{what} The leader had forgotten the producer after producer.id.expiration.ms.")
+            }
             true if self.ledger.is_durable(affected.tp) => what.to_owned(),
             true => format!("{what} The leader had lost the producer's state together with its records."),
         }

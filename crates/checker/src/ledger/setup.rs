@@ -35,6 +35,7 @@ impl Ledger {
             }
         }
         self.default_delete_retention_ms = lowest("log.cleaner.delete.retention.ms", 1);
+        self.producer_expiration = lowest("producer.id.expiration.ms", 1_000_000);
         // A group also has no valid position before its first commit.
         let may_reset = scenario.may_invalidate_positions();
         for workload in scenario.workloads.iter().filter(|workload| workload.kind == WorkloadKind::Group) {

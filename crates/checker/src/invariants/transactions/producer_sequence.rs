@@ -6,10 +6,11 @@
 //! committed batch. As in Kafka, a partition that has held records accepts any first sequence from a new producer
 //! (KIP-360), unless its transaction has version 2 (KAFKA-18202). Markers and a group's offsets have no sequence
 //! numbers, but a marker may start a new epoch. An expired producer may start an epoch again only if its coordinator
-//! has lost state. A producer may skip lost batches only if all of its earlier ones are deleted.
+//! has lost state. A producer may skip lost batches only if all of its earlier ones are deleted. As in Kafka, a retry
+//! outside a transaction is appended again if its producer has been idle for `producer.id.expiration.ms`.
 
 use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use crate::ledger::Batch;
+use crate::ledger::{Batch, Exemption};
 use collections::SortedMap;
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 use protocol::topic_name::OFFSETS_TOPIC;
@@ -30,6 +31,8 @@ struct ProducerSequence {
     next: SortedMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
     /// The offset after the latest batch of each producer, by partition.
     ends: SortedMap<(TopicPartition, ProducerId), Offset>,
+    /// When that batch was committed, in nanoseconds.
+    written_at: SortedMap<(TopicPartition, ProducerId), u64>,
 }
 
 impl Check for ProducerSequence {
@@ -41,7 +44,22 @@ impl Check for ProducerSequence {
             ledger.committed[&tp].log.all().iter().for_each(|batch| drop(self.append(ledger, &tp, batch)));
             return Ok(());
         }
-        ledger.newly_committed.iter().try_for_each(|(partition, batch)| self.append(ledger, partition, batch))
+        for (tp, batch) in &ledger.newly_committed {
+            let key = (*tp, batch.producer_id);
+            let is_retry = batch.kind == BatchKind::Plain
+                && self.next.get(&key).is_some_and(|next| (batch.producer_epoch, batch.base_sequence) < *next);
+            let idle = self.written_at.insert(key, ledger.now).map_or(0, |at| ledger.now - at);
+            let appended = self.append(ledger, tp, batch);
+            if is_retry
+                && ledger.producer_expiration.is_some_and(|limit| idle >= limit)
+                && ledger.exempt(Exemption::ExpiredProducer)
+            {
+                ledger.expired_retries.entry(*tp).or_default().extend((batch.base_offset.0..batch.end().0).map(Offset));
+            } else {
+                appended?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -188,6 +206,18 @@ mod tests {
         assert!(verdict(2, 1, 4).is_err(), "the leader has a batch of the producer");
         assert!(verdict(4, 4, 6).is_err(), "nothing was lost");
         assert!(verdict(2, 2, 1).is_err(), "a duplicate is not a gap");
+    }
+
+    #[test]
+    fn check_allows_duplicate_but_no_gap_once_producer_has_expired() {
+        let is_allowed = |(idle_s, sequence)| {
+            let write =
+                |it: Fixture, sequence| it.commit_batch(orders(), producer(1, 0), Sequence(sequence), BatchKind::Plain);
+            let mut fixture = Fixture::new(INVARIANT).cluster();
+            fixture.ledger.producer_expiration = Some(20 * crate::ledger::SECOND);
+            write(write(fixture, 0).wait(idle_s), sequence).verdict.is_ok()
+        };
+        assert_eq!([(19, 0), (20, 0), (20, 2)].map(is_allowed), [false, true, false]);
     }
 
     #[test]
