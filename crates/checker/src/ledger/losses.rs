@@ -247,6 +247,11 @@ impl Ledger {
         producer.is_some_and(|id| self.has_producer_lost_state(id)) && self.exempt(Exemption::LostTransactionState)
     }
 
+    /// Returns whether this offset is one of [`Self::expired_retries`].
+    pub fn is_expired_retry(&self, tp: TopicPartition, offset: Offset) -> bool {
+        self.expired_retries.get(&tp).is_some_and(|offsets| offsets.contains(&offset))
+    }
+
     /// Returns whether no transaction has lost anything. One lost marker or coordinator record can tear a transaction,
     /// or leave it open for ever. So can a coordinator's log that its leader cannot read.
     pub fn guarantees_transactions(&self) -> bool {

@@ -24,7 +24,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
         Some(first)
             if (&sent.to, first) != (tp, *offset)
-                && !ledger.expired_retries.get(&tp.by_id()).is_some_and(|it| it.contains(&first.max(*offset)))
+                && !ledger.is_expired_retry(tp.by_id(), first.max(*offset))
                 && ![first, *offset].into_iter().any(|at| ledger.excuses_record_at(*tag, tp.by_id(), at)) =>
         {
             Err(format!("record {tag} appears at {} offset {first} and at {tp} offset {offset}", sent.to))

@@ -23,7 +23,8 @@ impl Check for SendOrder {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
         match observed.event {
             AnyEvent::Client(ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN })
-                if ledger.sent.get(*tag).is_some_and(|sent| sent.safe) =>
+                if ledger.sent.get(*tag).is_some_and(|sent| sent.safe)
+                    && !ledger.is_expired_retry(from.by_id(), *offset) =>
             {
                 match self.last.insert((from.clone(), tag.writer), (*tag, *offset)) {
                     Some((earlier, at)) if earlier.operation >= tag.operation => {

@@ -29,6 +29,8 @@ pub const INVARIANT: Invariant = Invariant {
 struct ProducerSequence {
     /// The current epoch and the next expected sequence number of each producer, by partition.
     next: SortedMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
+    /// The value of `next` when each producer last may have expired.
+    expired: SortedMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
     /// The offset after the latest batch of each producer, by partition.
     ends: SortedMap<(TopicPartition, ProducerId), Offset>,
     /// When that batch was committed, in nanoseconds.
@@ -46,14 +48,14 @@ impl Check for ProducerSequence {
         }
         for (tp, batch) in &ledger.newly_committed {
             let key = (*tp, batch.producer_id);
-            let is_retry = batch.kind == BatchKind::Plain
-                && self.next.get(&key).is_some_and(|next| (batch.producer_epoch, batch.base_sequence) < *next);
             let idle = self.written_at.insert(key, ledger.now).map_or(0, |at| ledger.now - at);
+            if ledger.producer_expiration.is_some_and(|limit| idle >= limit) {
+                self.expired.extend(self.next.get(&key).map(|next| (key, *next)));
+            }
+            let is_retry =
+                self.expired.get(&key).is_some_and(|next| (batch.producer_epoch, batch.base_sequence) < *next);
             let appended = self.append(ledger, tp, batch);
-            if is_retry
-                && ledger.producer_expiration.is_some_and(|limit| idle >= limit)
-                && ledger.exempt(Exemption::ExpiredProducer)
-            {
+            if is_retry && batch.kind == BatchKind::Plain && ledger.exempt(Exemption::ExpiredProducer) {
                 ledger.expired_retries.entry(*tp).or_default().extend((batch.base_offset.0..batch.end().0).map(Offset));
             } else {
                 appended?;
