@@ -251,7 +251,8 @@ fn destroyed_headers_keep_log_end_and_sizes_of_their_copies_lead_to_later_batche
 fn destroyed_header_keeps_offsets_up_to_last_intact_batch_before_torn_write() {
     // What else happens to six batches of equal size, of which the second has a destroyed header, and the log end.
     type Change = fn(&mut Vec<u8>, usize);
-    let cases: [(Change, i64); 7] = [
+    let cases: [(Change, i64); 8] = [
+(|bytes, size| [4 * size + 60, 5 * size + 5].into_iter().for_each(|at| bytes[at] ^= 4), 4),
         (|_, _| {}, 6),
         (|bytes, size| bytes[3 * size + 9] ^= 1, 6),
         (|bytes, size| [9, 100].into_iter().for_each(|at| bytes[3 * size + at] ^= 1), 6),
@@ -279,6 +280,21 @@ fn destroyed_header_keeps_offsets_up_to_last_intact_batch_before_torn_write() {
             assert!(log.damage().iter().all(|damage| !damage.contains(&Offset(2))), "case {case}");
         });
     }
+}
+
+#[test]
+fn zeros_of_producer_are_no_torn_write_in_adjacent_batches_with_flipped_bits() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, LogConfig::default()).await;
+        for _ in 0..3 {
+            leader_append(&mut log, batch_with_value(&[0; 1100]), 0).expect("disk is healthy");
+        }
+        for position in [1, log.size() / 3 + 4] {
+            assert!(device.corrupt(&segments(&device)[0], FileCorruption::FlipBit { position, bit: 1 }));
+        }
+        let log = open(&disk, LogConfig::default(), CHECK_ALL).await.expect("log should open");
+        assert_eq!((log.is_damaged(), log.log_end_offset()), (true, Offset(3)));
+    });
 }
 
 #[test]
