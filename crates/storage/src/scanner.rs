@@ -127,10 +127,11 @@ impl SegmentScanner {
             let (next, base) = (at + header.size() as u64, offset.unwrap_or(header.base_offset));
             let count = i64::from(header.last_offset_delta) + 1;
             // If the record count disagrees, the next base offset decides between the two, even with a flipped bit.
-let (by_range, by_count) = (base.plus(count), base.plus(header.record_count.into()));
-let is_by_range = |next: BatchHeader| next.base_offset != by_count && (next.base_offset.0 ^ by_range.0).count_ones() <= 1;
-let is_known = by_range == by_count || self.reader.header(next.min(self.size))?.is_ok_and(is_by_range);
-offset = (count > 0 && is_known).then_some(by_range);
+            let (by_range, by_count) = (base.plus(count), base.plus(header.record_count.into()));
+            let is_by_range =
+                |next: BatchHeader| next.base_offset != by_count && (next.base_offset.0 ^ by_range.0).count_ones() <= 1;
+            let is_known = by_range == by_count || self.reader.header(next.min(self.size))?.is_ok_and(is_by_range);
+            offset = (count > 0 && is_known).then_some(by_range);
             if at > damage.positions.start && epoch == Some(header.leader_epoch) && self.verify(at, &expected)?.is_ok()
             {
                 if from < at && self.is_torn(&Damage { offsets: end..header.base_offset, positions: from..at })? {
@@ -162,18 +163,22 @@ offset = (count > 0 && is_known).then_some(by_range);
         }
         // The CRC tells zeros that a producer wrote from lost ones.
         let (mut written_to, mut flipped) = (start, Vec::new());
-while written_to < end && let Some((header, Some(byte))) = self.damaged_header(written_to)? {
-flipped.push(written_to + byte);
-written_to += header.size() as u64;
-}
-let offset_max = if has_gaps { damage.offsets.end } else { damage.offsets.start };
+        while written_to < end
+            && let Some((header, Some(byte))) = self.damaged_header(written_to)?
+        {
+            flipped.push(written_to + byte);
+            written_to += header.size() as u64;
+        }
+        let offset_max = if has_gaps { damage.offsets.end } else { damage.offsets.start };
         let mut at = start;
         while at < end {
             let sector_end = (at + 1).next_multiple_of(SECTOR_BYTES).min(self.size);
             let bytes = self.bytes(at..sector_end)?;
             let is_written = match at == start {
                 true => offset_max.0.to_be_bytes().starts_with(bytes),
-                false => sector_end.min(end) <= written_to && !flipped.iter().any(|byte| (at..sector_end).contains(byte)),
+                false => {
+                    sector_end.min(end) <= written_to && !flipped.iter().any(|byte| (at..sector_end).contains(byte))
+                }
             };
             if !is_written && bytes.iter().all(|byte| *byte == 0) {
                 return Ok(true);

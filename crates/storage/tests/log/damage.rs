@@ -252,7 +252,7 @@ fn destroyed_header_keeps_offsets_up_to_last_intact_batch_before_torn_write() {
     // What else happens to six batches of equal size, of which the second has a destroyed header, and the log end.
     type Change = fn(&mut Vec<u8>, usize);
     let cases: [(Change, i64); 8] = [
-(|bytes, size| [4 * size + 60, 5 * size + 5].into_iter().for_each(|at| bytes[at] ^= 4), 4),
+        (|bytes, size| [4 * size + 60, 5 * size + 5].into_iter().for_each(|at| bytes[at] ^= 4), 4),
         (|_, _| {}, 6),
         (|bytes, size| bytes[3 * size + 9] ^= 1, 6),
         (|bytes, size| [9, 100].into_iter().for_each(|at| bytes[3 * size + at] ^= 1), 6),

@@ -4,7 +4,8 @@
 //!
 //! Exemptions:
 //!
-//! - The coordinator has not yet applied the topic's creation, or was replaced while the fetch was in flight.
+//! - The coordinator has not yet applied the topic's creation, or was replaced while the fetch was in flight. A
+//!   replaced one counts until it learns of that, because it still answers.
 //! - The group's members commit before they process (at-most-once), so they commit records that they have not read.
 //! - A member committed its position in the earlier topic after the coordinator had learned of the new one.
 //!   OffsetCommit has no topic ids before version 10, so the coordinator cannot distinguish the two topics.
@@ -46,7 +47,13 @@ impl Check for OffsetsBelongToTopic {
         match action {
             MemberAction::FetchInvoked { attempt, partitions } => {
                 if let Some(broker) = coordinator(ledger, &member.group) {
-                    let all = partitions.iter().filter_map(|tp| resolve(ledger, broker, tp)).collect();
+                    let offsets = ledger.groups.partition_for(&member.group);
+                    let leads = |id: &BrokerId| {
+                        offsets.and_then(|tp| ledger.replica(*id, tp)).is_some_and(|it| it.leading.is_some())
+                    };
+                    let leaders = || ledger.image.brokers().map(|(id, _)| id).filter(leads);
+                    let known = partitions.iter().filter(|tp| leaders().all(|id| resolve(ledger, id, tp).is_some()));
+                    let all = known.filter_map(|tp| resolve(ledger, broker, tp)).collect();
                     self.pending.insert((member.clone(), *attempt), (broker, all));
                 }
             }
