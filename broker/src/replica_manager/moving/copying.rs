@@ -214,9 +214,13 @@ impl FutureLog<'_> {
     }
 
     fn source(&self, broker: BrokerId, log: &LogDescription, own: &LogDescription) -> Source {
+        // A log that has lost all its batches and their leader epochs has no history to compare, and takes the leader's.
+        let leader = self.manager.context.image.get().partition(self.partition.id()).and_then(|state| state.leader);
+        let has_history = own.epochs.first().is_some_and(|(_, start)| *start < own.offsets.end);
+        let history = if !has_history && leader == Some(broker) { log } else { own };
         match broker == self.manager.context.local {
             true => Source::own(broker, log),
-            false => Source::peer(broker, log, own, self.partition.unclean_epoch()),
+            false => Source::peer(broker, log, history, self.partition.unclean_epoch()),
         }
     }
 
