@@ -430,7 +430,7 @@ impl ClientSpec {
     fn departure(&self, current: Arc<AtomicU32>, done: Arc<Lock<Option<oneshot::Sender<()>>>>) -> Option<Departure> {
         let duty = match self.workload.kind {
             WorkloadKind::Recreate | WorkloadKind::Throttle | WorkloadKind::Acls | WorkloadKind::Quotas => return None,
-            kind if kind.joins_group() => Some(Duty::Join(self.workload.group())),
+            kind if kind.joins_group() => Some(Duty::Join(self.workload.group(), self.workload.topic.clone())),
             WorkloadKind::Produce => Some(Duty::Write(self.workload.topic.clone())),
             _ => None,
         };

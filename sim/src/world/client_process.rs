@@ -28,8 +28,8 @@ pub struct Departure {
 /// Work that at least one client must go on doing.
 #[derive(PartialEq, Eq)]
 pub enum Duty {
-    /// To be a member of this group.
-    Join(String),
+    /// To read, as a member of this group, this topic.
+    Join(String, String),
     /// To produce to this topic.
     Write(String),
 }

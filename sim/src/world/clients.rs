@@ -60,7 +60,9 @@ impl SimCluster {
         };
         let is_last = self.departures.values().filter(|other| other.duty == *duty).count() == 1;
         duty.as_ref().filter(|_| is_last).map(|duty| match duty {
-            Duty::Join(_) => "the client is the last member of its group: raise 'clients', or write 'client-kill'",
+            Duty::Join(..) => {
+                "the client is the last member of its group for its topic: raise 'clients', or write 'client-kill'"
+            }
             Duty::Write(_) => "the client is the last producer of its topic: raise 'clients', or write 'client-kill'",
         })
     }
