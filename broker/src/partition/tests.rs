@@ -300,7 +300,9 @@ fn replica_declines_leadership_when_log_has_later_epoch() {
         let log = {
             let disk = Disk::simulated(fixture.sim_disk.clone());
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
-            Log::open_from(&disk, "orders-0", LogConfig::default(), (recovery, None), WallMillis(0)).await.unwrap()
+            Log::open_from(&disk, "orders-0", LogConfig::default(), (recovery, Offset::ZERO), WallMillis(0))
+                .await
+                .unwrap()
         };
         let (context, _proposals) = context(1);
         let again = Partition::new(tp(), "orders".into(), 0, log, None, context.clone());

@@ -394,8 +394,7 @@ async fn replace(
             next.set(topic, *partition, offset);
         }
     }
-    // Even without entries, the log start offsets tell a lost first segment from a deleted one.
-    if *current != next || name == checkpoint::LOG_START && !directory.disk.exists(name) {
+    if *current != next {
         // The copy must never be the older one, which could have a recovery point from before a truncation.
         if name == checkpoint::RECOVERY_POINT {
             next.write(&directory.disk, RECOVERY_POINT_COPY).await?;

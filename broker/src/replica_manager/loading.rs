@@ -310,7 +310,6 @@ async fn load_logs(
     let disk = &opened.directory.disk;
     let mut checkpoints = opened.directory.checkpoints.lock().await;
     let defaults = default_log_config(&config.properties);
-    let default_start = checkpoints.log_starts.is_stored(disk, checkpoint::LOG_START).then_some(Offset::ZERO);
     let mut loading = Vec::new();
     directory::finish_replacements(disk).await?;
     for (name, kind) in directory::list(disk)? {
@@ -323,7 +322,7 @@ async fn load_logs(
                     true => RecoveryMode::Clean,
                     false => RecoveryMode::Unclean { recovery_point },
                 };
-                let start = checkpoints.log_starts.get(&topic, partition).or(default_start);
+                let start = checkpoints.log_starts.get(&topic, partition);
                 let high_watermark = checkpoints.high_watermarks.get(&topic, partition);
                 let cleaned = checkpoints.first_dirty_offsets.get(&topic, partition);
                 let (defaults, context, disk) = (defaults.clone(), context.clone(), disk.clone());
@@ -486,9 +485,10 @@ async fn open_log(
     recovery: RecoveryMode,
     (start, cleaned): (Option<Offset>, Option<Offset>),
 ) -> Result<Log, LogError> {
+    let start_state = (recovery, start.unwrap_or(Offset::ZERO));
     // A compacted log has offset gaps, whether this broker or Kafka compacted it.
     let opened = LogConfig { compacts: defaults.compacts || cleaned.is_some(), ..defaults.clone() };
-    let mut log = Log::open_from(disk, name, opened, (recovery, start), wall_now()).await?;
+    let mut log = Log::open_from(disk, name, opened, start_state, wall_now()).await?;
     log.set_config(defaults.clone());
     if let Some(cleaned) = cleaned {
         log.set_first_dirty_offset(cleaned);

@@ -364,7 +364,7 @@ impl ReplicaManager {
         let io = |error| LogError::Malformed { path: final_name.clone(), reason: format!("rename failed: {error}") };
         disk.rename(name, &final_name).map_err(io)?;
         disk.sync_directory("").await.map_err(io)?;
-        let start_state = (RecoveryMode::Clean, Some(partition.status().log_start_offset));
+        let start_state = (RecoveryMode::Clean, partition.status().log_start_offset);
         let opened = Log::open_from(&disk, &final_name, view.config.clone(), start_state, wall_now()).await;
         let is_kept = partition.move_source().is_some_and(|now| now.is_kept);
         let switched = opened.map(|copy| partition.replace_log(copy, to, view, &held));

@@ -21,7 +21,7 @@ use std::fmt::Write;
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
 /// Holds each partition's high watermark.
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
-/// Holds each log start offset that differs from the base offset of the log's first segment.
+/// Holds each log start offset above zero.
 pub const LOG_START: &str = "log-start-offset-checkpoint";
 /// Holds each compacted log's first dirty offset (`LogCleanerManager`).
 pub const CLEANER: &str = "cleaner-offset-checkpoint";
@@ -33,12 +33,6 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Returns whether the file `name` has exactly these entries and their checksum. Unlike in a file that is lost or
-    /// from Kafka, a missing entry then means offset 0.
-    pub fn is_stored(&self, disk: &Disk, name: &str) -> bool {
-        read_if_present(disk, name).is_ok_and(|bytes| bytes.is_some_and(|bytes| bytes == self.encode().as_bytes()))
-    }
-
     /// Returns the checkpointed offset of a partition, if there is one.
     pub fn get(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
         self.offsets.get(&(topic.to_owned(), partition)).copied()
@@ -107,7 +101,7 @@ impl Checkpoint {
     ///
     /// # Errors
     /// If the file is unreadable or malformed. The caller decides how to proceed: treating the offsets as unknown is
-    /// always safe. The whole log is recovered, no high watermark is assumed, and the log starts at its first segment.
+    /// always safe. The whole log is recovered, no high watermark is assumed, and no record counts as deleted.
     pub fn read(disk: &Disk, name: &str) -> Result<Self, LogError> {
         let Some(bytes) = read_if_present(disk, name)? else { return Ok(Self::default()) };
         Self::parse(&String::from_utf8_lossy(&bytes))

@@ -133,7 +133,7 @@ impl Log {
     /// Opens a log. After an unclean shutdown, validates every batch from the recovery point on, durably truncates a
     /// torn tail, and rebuilds the indexes, leader epochs and producer state. Recovery is idempotent.
     ///
-    /// Segments below the checkpointed log start offset, if that is known, are deleted first, because a crash
+    /// Segments below the checkpointed log start offset are deleted first, because a crash
     /// during their deletion may have left any subset. If the log ends below that offset, it is fully truncated and
     /// starts there (`LogLoader.deleteSegmentsIfLogStartGreaterThanLogEnd`).
     ///
@@ -143,11 +143,10 @@ impl Log {
         disk: &Disk,
         directory: &str,
         config: LogConfig,
-        (recovery, log_start_offset): (RecoveryMode, Option<Offset>),
+        (recovery, log_start_offset): (RecoveryMode, Offset),
         now: WallMillis,
     ) -> Result<Self, LogError> {
         let mut log = recovery::open(disk, directory, config, (recovery, log_start_offset), now).await?;
-        let log_start_offset = log_start_offset.unwrap_or(Offset::ZERO);
         match log_start_offset > log.log_end_offset() {
             true => log.truncate_fully_and_start_at(log_start_offset)?.await?,
             false => log.set_log_start_offset(log_start_offset)?,

@@ -135,7 +135,7 @@ pub(crate) async fn open(
     disk: &Disk,
     directory: &str,
     config: LogConfig,
-    (recovery, log_start_offset): (RecoveryMode, Option<Offset>),
+    (recovery, log_start_offset): (RecoveryMode, Offset),
     now: WallMillis,
 ) -> Result<Log, LogError> {
     let partition = read_partition_metadata(disk, directory)?;
@@ -165,7 +165,7 @@ pub(crate) async fn open(
 
 /// Opens the closed copy that has just taken the name of `old`. Blocks.
 pub(crate) fn reopen(old: &Log, now: WallMillis) -> Result<Log, LogError> {
-    let start = (RecoveryMode::Clean, Some(old.log_start_offset));
+    let start = (RecoveryMode::Clean, old.log_start_offset);
     let loaded = load(|| LogLoader::new((&old.disk, &old.directory), old.partition, &old.config, start, now))?;
     if let Some((base, position)) = loaded.torn.first() {
         return Err(corrupt(&stem(&old.directory, *base), *position, "the copy is incomplete"));
@@ -240,7 +240,7 @@ struct LogLoader {
     config: LogConfig,
     now: WallMillis,
     /// The checkpointed log start offset.
-    log_start_offset: Option<Offset>,
+    log_start_offset: Offset,
     /// The checkpointed recovery point, or zero after a clean shutdown.
     recovery_point: Offset,
     /// The offset below which all records are known to be synced.
@@ -284,7 +284,7 @@ impl LogLoader {
         (disk, directory): (&Disk, &str),
         partition: TopicPartition,
         config: &LogConfig,
-        (recovery, log_start_offset): (RecoveryMode, Option<Offset>),
+        (recovery, log_start_offset): (RecoveryMode, Offset),
         now: WallMillis,
     ) -> Self {
         let (recovery_point, synced_below) = match recovery {
@@ -330,7 +330,7 @@ impl LogLoader {
 
     fn load(mut self, scans_all: bool) -> Result<LoadedLog, LogError> {
         let mut bases = self.find_segments()?;
-        self.drop_deleted(&mut bases, self.log_start_offset.unwrap_or(Offset::ZERO))?;
+        self.drop_deleted(&mut bases, self.log_start_offset)?;
         let stored = self.read_epochs()?;
         self.restore_first_segment(&mut bases, stored.as_ref())?;
         if let Some(to) = self.truncated_to().filter(|_| !self.is_clean) {
@@ -441,23 +441,21 @@ impl LogLoader {
     }
 
     /// Creates an empty segment in place of lost ones at the start of the log. The log started at the checkpointed log
-    /// start offset or at its first leader epoch, whichever is later. Without both, the indexes of a lost
-    /// segment stand in for them. The new segment has no indexes, unlike one that has rolled, so later starts do not take
-    /// it for a torn write.
+    /// start offset or at its first leader epoch, whichever is later. Only these show that records were deleted, so a
+    /// log that has lost both starts at zero: as a leader, it would otherwise make its followers delete their copies.
+    /// The new segment has no indexes, unlike one that has rolled, so later starts do not take it for a torn write.
     fn restore_first_segment(
         &mut self,
         bases: &mut Vec<Offset>,
         epochs: Option<&LeaderEpochs>,
     ) -> Result<(), LogError> {
-        // Kafka does not delete gregor's own files when it deletes a segment.
-        let indexes = self.orphans.iter().filter(|(_, path)| path.ends_with(".index") || path.ends_with(".timeindex"));
         let start = match epochs {
             Some(epochs) => epochs.entries().first().map(|it| it.start_offset),
             // An interrupted full truncation leaves the same files.
             None if bases.is_empty() || self.has(Marker::Truncated(Offset::ZERO)) => None,
-            None => self.log_start_offset.or(indexes.map(|(base, _)| *base).min()),
+            None => Some(Offset::ZERO),
         };
-        let start = start.and(start.max(self.log_start_offset));
+        let start = start.map(|start| start.max(self.log_start_offset));
         if bases.first().is_none_or(|first| start.is_some_and(|start| start < *first)) {
             bases.insert(0, start.unwrap_or(Offset::ZERO));
             let stem = stem(&self.directory, bases[0]);

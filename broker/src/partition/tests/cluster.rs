@@ -57,7 +57,7 @@ impl Node {
         let config = LogConfig { segment_bytes: 2_000, ..LogConfig::default() };
         let log = if disk.exists("orders-0/partition.metadata") {
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
-            Log::open_from(&disk, "orders-0", config.clone(), (recovery, None), WallMillis(0)).await
+            Log::open_from(&disk, "orders-0", config.clone(), (recovery, Offset::ZERO), WallMillis(0)).await
         } else {
             Log::create(&disk, "orders-0", tp().topic_id, tp().partition, config.clone(), WallMillis(0)).await
         };

@@ -236,7 +236,7 @@ fn follower_keeps_last_batch_of_unconfirmed_epoch_only_if_leader_has_it() {
             let mut fixture = Fixture::new(2).await;
             fixture.partition.replica.lock().log.append_as_follower(&[&first[..], &own].concat()).unwrap();
             let (disk, recovery_point) = (Disk::simulated(fixture.sim_disk.clone()), Offset(0));
-            let start = (RecoveryMode::Unclean { recovery_point }, None);
+            let start = (RecoveryMode::Unclean { recovery_point }, Offset(0));
             let log = Log::open_from(&disk, "orders-0", LogConfig::default(), start, WallMillis(0)).await.unwrap();
             fixture.partition = Partition::new(tp(), "orders".into(), 0, log, None, fixture.context.clone());
             fixture.update(1, 1, 1, &[1]);

@@ -33,7 +33,7 @@ impl LogLoader {
         let Some(segment) = self.segments.iter().rfind(|segment| segment.size > 0) else { return Ok(()) };
         let matches = |last: &BatchHeader, stored: &LeaderEpochs| match stored.epoch_for(last.last_offset()) {
             Some(listed) => listed == last.leader_epoch,
-            None => last.leader_epoch.0 < 0 || Some(last.last_offset()) < self.log_start_offset,
+            None => last.leader_epoch.0 < 0 || last.last_offset() < self.log_start_offset,
         };
         let last = self.headers_around(segment.end_offset.plus(-1))?.pop();
         match last.zip(stored).is_some_and(|(last, stored)| matches(&last, stored)) {

@@ -766,8 +766,9 @@ fn follower_accepts_and_recovers_offset_gaps_regardless_of_cleanup_policy() {
         drop(follower);
         device.power_loss();
         for recovery in [recovery, RecoveryMode::Unclean { recovery_point: Offset(0) }] {
-            let follower =
-                Log::open_from(&disk, name, tiny_config(), (recovery, None), NOW).await.expect("log should open");
+            let follower = Log::open_from(&disk, name, tiny_config(), (recovery, Offset::ZERO), NOW)
+                .await
+                .expect("log should open");
             assert_eq!(contents(&follower), all, "gaps must survive regardless of cleanup.policy");
         }
     });

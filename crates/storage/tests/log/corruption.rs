@@ -315,7 +315,7 @@ fn producer_state_survives_power_loss_at_each_step_of_a_deletion() {
                 disk.sync_directory(&directory).await.expect("disk is healthy");
                 drop(log);
                 device.power_loss();
-                let opened = Log::open_from(&disk, &directory, tiny_config(), (CHECK_ALL, Some(Offset(1))), NOW).await;
+                let opened = Log::open_from(&disk, &directory, tiny_config(), (CHECK_ALL, Offset(1)), NOW).await;
                 log = opened.expect("log should open");
                 assert!(log.producers().get(ProducerId(1)).is_some(), "seed {seed}, after the {step}");
                 log.sync_before_deletion().await.expect("disk is healthy");
@@ -385,8 +385,8 @@ fn lost_first_segment_stays_damage_without_recovery_point() {
 }
 
 #[test]
-fn log_start_offset_tells_lost_first_segment_from_deleted_one_without_other_files() {
-    for (start, lost) in [(Some(0), 0..14), (Some(4), 4..14), (Some(14), 0..0), (None, 0..0)] {
+fn missing_first_segment_is_damage_unless_log_start_offset_has_passed_it() {
+    for (start, lost) in [(0, 0..14), (4, 4..14), (14, 0..0)] {
         simulated(1, move |disk, device| async move {
             write_log(&disk).await;
             let first = segments(&device)[0].replace(".log", ".");
@@ -395,7 +395,7 @@ fn log_start_offset_tells_lost_first_segment_from_deleted_one_without_other_file
             {
                 device.corrupt(path, FileCorruption::Remove);
             }
-            let opened = Log::open_from(&disk, DIRECTORY, tiny_config(), (CHECK_ALL, start.map(Offset)), NOW).await;
+            let opened = Log::open_from(&disk, DIRECTORY, tiny_config(), (CHECK_ALL, Offset(start)), NOW).await;
             assert_eq!(damaged(&opened.expect("log should open")), Vec::from_iter(lost));
         });
     }

@@ -326,9 +326,10 @@ fn log_stays_contiguous_when_power_loss_undoes_segment_deletion() {
             log.delete_segments_below(start).expect("disk is healthy");
             assert!(start > Offset(50));
             device.power_loss();
-            let log = Log::open_from(&disk, DIRECTORY, config, (RecoveryMode::Unclean { recovery_point }, None), NOW)
-                .await
-                .expect("log should open");
+            let log =
+                Log::open_from(&disk, DIRECTORY, config, (RecoveryMode::Unclean { recovery_point }, Offset::ZERO), NOW)
+                    .await
+                    .expect("log should open");
             assert!(log.log_start_offset() <= start);
             let found = LogModel::from_log(&log);
             assert!(model.batches.ends_with(&found.batches));

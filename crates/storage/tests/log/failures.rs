@@ -243,7 +243,7 @@ fn recovery_ignores_corrupt_segments_below_checkpointed_log_start_offset() {
             device.corrupt(&segments[1], FileCorruption::Remove)
                 && device.corrupt(&segments[2], FileCorruption::LoseTail { length: 7 })
         );
-        let start_state = (RecoveryMode::Unclean { recovery_point }, Some(start));
+        let start_state = (RecoveryMode::Unclean { recovery_point }, start);
         for _ in 0..2 {
             let log = Log::open_from(&disk, DIRECTORY, tiny_config(), start_state, NOW).await.expect("log should open");
             assert_eq!((log.log_start_offset(), log.log_end_offset()), (start, Offset(120)));
@@ -463,7 +463,7 @@ fn retention_uses_file_modification_time_when_records_have_no_timestamp() {
         drop(log);
         for (later, deleted) in [(900, 0), (1100, 1)] {
             let now = WallMillis(written + later);
-            let log = Log::open_from(&disk, DIRECTORY, config.clone(), (RecoveryMode::Clean, None), now).await;
+            let log = Log::open_from(&disk, DIRECTORY, config.clone(), (RecoveryMode::Clean, Offset::ZERO), now).await;
             let mut log = log.expect("log should open after a clean shutdown");
             assert_eq!(delete_old_segments(&mut log, now, Offset(1)), deleted);
             log.close().expect("disk is healthy").await.expect("disk is healthy");

@@ -47,7 +47,7 @@ fn install(disk: &Disk, (directory, files): Fixture) {
 
 async fn open_fixture(disk: &Disk, fixture: Fixture, recovery: RecoveryMode) -> Log {
     install(disk, fixture);
-    Log::open_from(disk, fixture.0, LogConfig::default(), (recovery, None), WallMillis(1_795_252_300_000))
+    Log::open_from(disk, fixture.0, LogConfig::default(), (recovery, Offset::ZERO), WallMillis(1_795_252_300_000))
         .await
         .expect("fixture should open as a log")
 }

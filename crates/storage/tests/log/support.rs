@@ -68,7 +68,7 @@ pub async fn create(disk: &Disk, config: LogConfig) -> Log {
 }
 
 pub async fn open(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Result<Log, LogError> {
-    Log::open_from(disk, DIRECTORY, config, (recovery, None), NOW).await
+    Log::open_from(disk, DIRECTORY, config, (recovery, Offset::ZERO), NOW).await
 }
 
 /// Builds a batch as a producer sends it: records of about 20 bytes, with timestamps that increase from `timestamp`.

@@ -111,7 +111,7 @@ impl Fixture {
     }
 
     async fn reopen(&mut self, recovery: RecoveryMode) {
-        let start = (recovery, Some(self.log.log_start_offset()));
+        let start = (recovery, self.log.log_start_offset());
         let opened = Log::open_from(&self.disk, DIRECTORY, self.log.config().clone(), start, NOW).await;
         self.log = opened.expect("log should open");
         assert!(!self.log.is_damaged(), "{:?}", self.log.damage());
