@@ -145,6 +145,7 @@ impl SimCluster {
         {
             let ledger = &mut world.shared.borrow_mut().checker.ledger;
             ledger.configure(scenario);
+            ledger.start_date_ms = runtime::time::wall_now() - (simulation::now_ns() / 1_000_000) as i64;
             ledger.node_properties = world.properties.iter().map(|(id, all)| (BrokerId(*id), all.clone())).collect();
             ledger.controller_properties = voters.iter().map(|id| world.properties[id].clone()).collect();
         }

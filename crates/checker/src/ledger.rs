@@ -197,6 +197,8 @@ pub struct Ledger {
     pub producer_expiration: Option<u64>,
     /// The offsets of the retries that were appended again because their producer's state had expired.
     pub expired_retries: SortedMap<TopicPartition, SortedSet<Offset>>,
+    /// What an exact wall clock reads at the virtual time 0, in milliseconds since the Unix epoch.
+    pub start_date_ms: i64,
     /// The virtual time of the latest event, in nanoseconds.
     pub now: u64,
     /// The lowest `min.insync.replicas` ever configured for each topic that was created with that config.

@@ -156,6 +156,13 @@ const ALL: &[Difference] = &[
         kafka: "aborts it at the next check, up to 10 s later",
         treatment: NotModelled(&[TRANSACTIONAL, &["client-kill", "client-pause", "client-loss", "client-exit"]]),
     },
+    // `producer.id.expiration.check.interval.ms`.
+    Difference {
+        subject: "a producer that has expired",
+        gregor: "forgets it within log.retention.check.interval.ms",
+        kafka: "forgets it at the next check, up to 10 minutes later",
+        treatment: NotModelled(&[&["producer.id.expiration.ms"], &["duplicated"]]),
+    },
     // `ProducerAppendInfo.appendEndTxnMarker`.
     Difference {
         subject: "a delayed copy of a transaction's marker",

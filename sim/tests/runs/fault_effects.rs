@@ -82,3 +82,30 @@ fn every_fault_kind_changes_node_or_client_events() {
     });
     assert_eq!(ineffective, Vec::<&str>::new());
 }
+
+/// Runs a scenario that has these lines and a producer of `orders`, and asserts that it passes.
+fn run_lines(lines: &str, seed: u64) -> RunOutcome {
+    let producer = "kind = 'produce'\ntopic = 'orders'\nrate_per_s = 30\nrecords = 80";
+    let text = format!(
+        "title = 't'\ncluster.defaults = 'short'\n{lines}\n[[topic]]\nname = 'orders'\n[[workload]]\n{producer}\n\
+         properties = {{ 'request.timeout.ms' = 1000 }}"
+    );
+    let outcome = run(&Scenario::parse(&text).expect("the scenario is valid"), seed, RunOptions::default());
+    assert!(outcome.failure.is_none(), "{:?} {:?}", outcome.failure, outcome.event_log);
+    outcome
+}
+
+#[test]
+fn producer_expires_by_timestamp_when_outage_has_delayed_its_batch() {
+    let lines = r#"
+duration = "10s"
+cluster.delay_us = [1000, 10000]
+cluster.properties = { "producer.id.expiration.ms" = 2000, "log.retention.check.interval.ms" = 300 }
+expect.duplicated = { min = 0 }
+timeline = [
+  { at = "2s", fault = "client-cut", node = "all", duration = "4s" },
+  { at = "5900ms", fault = "hold-answers", api = "Produce", node = "client 1", duration = "3s" },
+]"#;
+    let expiries = (1..=5).filter(|seed| run_lines(lines, *seed).exemptions.contains_key("expired_producer"));
+    assert_ne!(expiries.count(), 0);
+}

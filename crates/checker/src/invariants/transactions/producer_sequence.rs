@@ -7,13 +7,15 @@
 //! (KIP-360), unless its transaction has version 2 (KAFKA-18202). Markers and a group's offsets have no sequence
 //! numbers, but a marker may start a new epoch. An expired producer may start an epoch again only if its coordinator
 //! has lost state. A producer may skip lost batches only if all of its earlier ones are deleted. As in Kafka, a retry
-//! outside a transaction is appended again if its producer has been idle for `producer.id.expiration.ms`.
+//! outside a transaction is appended again while the timestamp of its producer's latest batch is older than
+//! `producer.id.expiration.ms` (`ProducerStateManager.isProducerExpired`).
 
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::event::Exchange;
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};
 use collections::SortedMap;
 use protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
-use protocol::topic_name::OFFSETS_TOPIC;
+use protocol::{api, record_batch::BatchHeader, topic_name::OFFSETS_TOPIC};
 use storage::event::BatchKind;
 use transactions::metadata::TransactionState;
 
@@ -22,43 +24,53 @@ pub const INVARIANT: Invariant = Invariant {
     name: "producer_sequence",
     description: "38: a producer's committed batches have contiguous sequence numbers without duplicates",
     exempts: ExemptionScope::Replica,
-    ..Invariant::stateful::<ProducerSequence>(&[EventKind::Replica])
+    ..Invariant::stateful::<ProducerSequence>(&[EventKind::Replica, EventKind::Exchange])
 };
 
 #[derive(Default)]
 struct ProducerSequence {
     /// The current epoch and the next expected sequence number of each producer, by partition.
     next: SortedMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
-    /// The value of `next` when each producer last may have expired.
-    expired: SortedMap<(TopicPartition, ProducerId), (ProducerEpoch, Sequence)>,
     /// The offset after the latest batch of each producer, by partition.
     ends: SortedMap<(TopicPartition, ProducerId), Offset>,
-    /// When that batch was committed, in nanoseconds.
+    /// The timestamp of that batch, or else when it was committed, in nanoseconds.
     written_at: SortedMap<(TopicPartition, ProducerId), u64>,
+    /// The timestamps of the batches that producers have sent, in nanoseconds, by CRC. A log append time changes the CRC.
+    timestamps: SortedMap<(ProducerId, u32), u64>,
 }
 
 impl Check for ProducerSequence {
-    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Exchange(exchange) = observed.event {
+            self.note_timestamps(ledger, exchange);
+            return Ok(());
+        }
         if let Some(tp) = ledger.newly_lost {
             // The remaining batches were checked when they were committed, and a lost one leaves a gap.
             self.next.retain(|(other, _), _| *other != tp);
             self.ends.retain(|(other, _), _| *other != tp);
-            ledger.committed[&tp].log.all().iter().for_each(|batch| drop(self.append(ledger, &tp, batch)));
+            let log = &ledger.committed[&tp].log;
+            if let Some(retries) = ledger.expired_retries.get_mut(&tp) {
+                retries.retain(|offset| log.containing(*offset).is_some());
+            }
+            for batch in log.all().iter().filter(|batch| !ledger.is_expired_retry(tp, batch.base_offset)) {
+                drop(self.append(ledger, &tp, batch));
+            }
             return Ok(());
         }
         for (tp, batch) in &ledger.newly_committed {
             let key = (*tp, batch.producer_id);
-            let idle = self.written_at.insert(key, ledger.now).map_or(0, |at| ledger.now - at);
-            if ledger.producer_expiration.is_some_and(|limit| idle >= limit) {
-                self.expired.extend(self.next.get(&key).map(|next| (key, *next)));
-            }
-            let is_retry =
-                self.expired.get(&key).is_some_and(|next| (batch.producer_epoch, batch.base_sequence) < *next);
-            let appended = self.append(ledger, tp, batch);
-            if is_retry && batch.kind == BatchKind::Plain && ledger.exempt(Exemption::ExpiredProducer) {
+            let idle = self.written_at.get(&key).map_or(0, |at| ledger.now.saturating_sub(*at));
+            let may_have_expired = ledger.producer_expiration.is_some_and(|limit| idle >= limit);
+            let is_retry = batch.kind == BatchKind::Plain
+                && self.next.get(&key).is_some_and(|next| (batch.producer_epoch, batch.base_sequence) < *next);
+            // A retry has an old timestamp too, so its producer may expire again at once.
+            if is_retry && may_have_expired && ledger.exempt(Exemption::ExpiredProducer) {
                 ledger.expired_retries.entry(*tp).or_default().extend((batch.base_offset.0..batch.end().0).map(Offset));
             } else {
-                appended?;
+                let timestamp = self.timestamps.get(&(batch.producer_id, batch.crc));
+                self.written_at.insert(key, timestamp.copied().unwrap_or(ledger.now));
+                self.append(ledger, tp, batch)?;
             }
         }
         Ok(())
@@ -66,6 +78,17 @@ impl Check for ProducerSequence {
 }
 
 impl ProducerSequence {
+    fn note_timestamps(&mut self, ledger: &Ledger, exchange: &Exchange) {
+        if ledger.producer_expiration.is_none() || !exchange.is(&[api::PRODUCE]) {
+            return;
+        }
+        let partitions = exchange.requested().into_iter().filter(|entry| entry.fields.has("records"));
+        for header in partitions.filter_map(|entry| BatchHeader::parse(entry.fields.bytes("records")).ok()) {
+            let at_ms = header.max_timestamp.0.saturating_sub(ledger.start_date_ms).max(0) as u64;
+            self.timestamps.insert((header.producer_id, header.crc), at_ms.saturating_mul(1_000_000));
+        }
+    }
+
     /// Advances the producer's sequence, even if the batch does not continue it.
     fn append(&mut self, ledger: &Ledger, partition: &TopicPartition, batch: &Batch) -> Result<(), String> {
         if batch.producer_id == ProducerId::NONE {
@@ -210,16 +233,29 @@ mod tests {
         assert!(verdict(2, 2, 1).is_err(), "a duplicate is not a gap");
     }
 
+    fn write_plain(fixture: Fixture, sequence: i32) -> Fixture {
+        fixture.commit_batch(orders(), producer(1, 0), Sequence(sequence), BatchKind::Plain)
+    }
+
+    /// A producer that expires after 20 s writes the sequences 0 and 1, waits, and writes these.
+    fn after_idling(idle_s: u64, sequences: &[i32]) -> Fixture {
+        let mut fixture = Fixture::new(INVARIANT).cluster();
+        fixture.ledger.producer_expiration = Some(20 * crate::ledger::SECOND);
+        sequences.iter().copied().fold((0..2).fold(fixture, write_plain).wait(idle_s), write_plain)
+    }
+
     #[test]
-    fn check_allows_duplicate_but_no_gap_once_producer_has_expired() {
-        let is_allowed = |(idle_s, sequence)| {
-            let write =
-                |it: Fixture, sequence| it.commit_batch(orders(), producer(1, 0), Sequence(sequence), BatchKind::Plain);
-            let mut fixture = Fixture::new(INVARIANT).cluster();
-            fixture.ledger.producer_expiration = Some(20 * crate::ledger::SECOND);
-            write(write(fixture, 0).wait(idle_s), sequence).verdict.is_ok()
-        };
-        assert_eq!([(19, 0), (20, 0), (20, 2)].map(is_allowed), [false, true, false]);
+    fn check_allows_duplicate_but_no_gap_while_producer_may_have_expired() {
+        assert_eq!(after_idling(20, &[0, 1, 0, 2]).verdict, Ok(()));
+        assert!(after_idling(19, &[1]).verdict.is_err());
+        assert!(after_idling(20, &[3]).verdict.is_err(), "a gap is no retry");
+        assert!(after_idling(20, &[2, 1]).verdict.is_err(), "the leader knows the producer again");
+    }
+
+    #[test]
+    fn lost_retry_does_not_excuse_next_record_at_its_offset() {
+        let fixture = after_idling(20, &[0, 1]).truncate(1, 4, 3).elect_uncleanly(1, 0, 3);
+        assert_eq!([2, 3].map(|at| fixture.ledger.is_expired_retry(orders(), Offset(at))), [true, false]);
     }
 
     #[test]
