@@ -32,7 +32,7 @@ mod transactions;
 
 pub use exchanges::{
     classic_heartbeat, classic_join, classic_sync, consumer_join, epoch_end, fetch, init_producer_id, list_groups,
-    list_offsets, messages, offset_commit, topic_metadata, unknown_member,
+    list_offsets, messages, offset_commit, offset_fetch, topic_metadata, unknown_member,
 };
 pub use history::transactions::script::{Script, named_partition, orders_name, tag};
 pub use script::PlayScript;

@@ -5,29 +5,45 @@
 //! Exemptions:
 //!
 //! - The coordinator has not yet applied the topic's creation, or was replaced while the fetch was in flight. A
-//!   replaced one counts until it learns of that, because it still answers.
+//!   replaced one answers until it learns of that, and counts if it has answered the group during the fetch.
 //! - The group's members commit before they process (at-most-once), so they commit records that they have not read.
 //! - A member committed its position in the earlier topic after the coordinator had learned of the new one.
 //!   OffsetCommit has no topic ids before version 10, so the coordinator cannot distinguish the two topics.
 
-use crate::event::{GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName};
+use crate::event::{Exchange, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use collections::SortedMap;
 use groups::record::CommittedOffset;
-use protocol::ids::BrokerId;
+use protocol::{api, ids::BrokerId};
 
 /// Detects offset fetches that return an offset of a deleted topic of the same name.
 pub const INVARIANT: Invariant = Invariant {
     name: "offsets_belong_to_topic",
     description: "58: fetched offsets belong to the topic that currently has the name",
     exempts: ExemptionScope::Group,
-    ..Invariant::stateful::<OffsetsBelongToTopic>(&[EventKind::Member])
+    ..Invariant::stateful::<OffsetsBelongToTopic>(&[EventKind::Member, EventKind::Exchange])
 };
 
 #[derive(Default)]
 struct OffsetsBelongToTopic {
     /// For each pending offset fetch, the coordinator and the requested partitions whose current topic it knows.
-    pending: SortedMap<(GroupMember, u64), (BrokerId, Vec<NamedPartition>)>,
+    pending: SortedMap<(GroupMember, u64), (BrokerId, Vec<KnownPartition>)>,
+}
+
+/// A partition, with the brokers that knew its topic when a fetch began.
+type KnownPartition = (NamedPartition, Vec<BrokerId>);
+
+impl OffsetsBelongToTopic {
+    /// Leaves out the partitions whose topic was unknown to a broker that has returned offsets of their group.
+    fn note_response(&mut self, exchange: &Exchange) {
+        for answer in exchange.answers().iter().filter(|answer| answer.partition.is_some()) {
+            for ((member, _), (_, all)) in &mut self.pending {
+                if answer.group == Some(member.group.as_str()) {
+                    all.retain(|(_, brokers)| brokers.contains(&exchange.broker));
+                }
+            }
+        }
+    }
 }
 
 /// Returns the group's coordinator: the leader of its `__consumer_offsets` partition.
@@ -36,24 +52,25 @@ fn coordinator(ledger: &Ledger, group: &str) -> Option<BrokerId> {
 }
 
 /// Resolves a partition name to the current topic, if that topic is in the broker's metadata.
-fn resolve(ledger: &Ledger, broker: BrokerId, tp: &PartitionName) -> Option<NamedPartition> {
+fn resolve(ledger: &Ledger, broker: BrokerId, tp: &PartitionName) -> Option<KnownPartition> {
     let at = ledger.current_partition(&tp.topic, tp.partition)?;
-    ledger.image_of(broker).topic(at.topic_id).is_some().then_some(at)
+    let knows = |id: &BrokerId| ledger.image_of(*id).topic(at.topic_id).is_some();
+    let brokers: Vec<BrokerId> = ledger.image.brokers().map(|(id, _)| id).filter(knows).collect();
+    brokers.contains(&broker).then_some((at, brokers))
 }
 
 impl Check for OffsetsBelongToTopic {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        if let AnyEvent::Exchange(exchange) = observed.event
+            && exchange.is(&[api::OFFSET_FETCH])
+        {
+            self.note_response(exchange);
+        }
         let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
         match action {
             MemberAction::FetchInvoked { attempt, partitions } => {
                 if let Some(broker) = coordinator(ledger, &member.group) {
-                    let offsets = ledger.groups.partition_for(&member.group);
-                    let leads = |id: &BrokerId| {
-                        offsets.and_then(|tp| ledger.replica(*id, tp)).is_some_and(|it| it.leading.is_some())
-                    };
-                    let leaders = || ledger.image.brokers().map(|(id, _)| id).filter(leads);
-                    let known = partitions.iter().filter(|tp| leaders().all(|id| resolve(ledger, id, tp).is_some()));
-                    let all = known.filter_map(|tp| resolve(ledger, broker, tp)).collect();
+                    let all = partitions.iter().filter_map(|tp| resolve(ledger, broker, tp)).collect();
                     self.pending.insert((member.clone(), *attempt), (broker, all));
                 }
             }
@@ -62,7 +79,7 @@ impl Check for OffsetsBelongToTopic {
                 if coordinator(ledger, &member.group) != Some(broker) {
                     return Ok(());
                 }
-                for tp in all {
+                for (tp, _) in all {
                     let is_current = ledger.current_partition(&tp.topic, tp.partition).as_ref() == Some(&tp);
                     let Some((offset, _)) = offsets.get(&tp.name()).filter(|_| is_current) else { continue };
                     let is_of_new_topic =
@@ -94,7 +111,7 @@ mod tests {
     use super::*;
     use crate::{
         event::ClientEvent,
-        invariants::fixture::{Fixture, commit, member, named_partition, orders, orders_name, partition_of, tag},
+        invariants::fixture::{Fixture, commit, member, named_partition, offset_fetch, orders, orders_name, partition_of, tag},
     };
     use broker_event::ReplicaEvent;
     use metadata::record::Record;
@@ -135,10 +152,14 @@ mod tests {
     }
 
     fn fetch_returns(fixture: Fixture, offset: i64) -> Result<(), String> {
+        broker_returns(fixture, 1, offset)
+    }
+
+    fn broker_returns(fixture: Fixture, broker: i32, offset: i64) -> Result<(), String> {
         let request = MemberAction::FetchInvoked { attempt: 0, partitions: vec![orders_name()] };
         let offsets = [(orders_name(), (Offset(offset), String::new()))].into();
         let response = MemberAction::FetchCompleted { attempt: 0, offsets };
-        let fixture = fixture.member(MemberEvent { member: member(2), action: request });
+        let fixture = fixture.member(MemberEvent { member: member(2), action: request }).exchange(broker, offset_fetch());
         fixture.member(MemberEvent { member: member(2), action: response }).verdict
     }
 
@@ -148,13 +169,26 @@ mod tests {
         assert!(fetch_returns(committed(orders().topic_id), 3).is_err());
     }
 
+    fn recreate(fixture: Fixture) -> Fixture {
+        let fixture = fixture.record(Record::RemoveTopic { topic_id: orders().topic_id });
+        let fixture = fixture.record(Record::Topic { name: "orders".into(), topic_id: RECREATED });
+        fixture.record(partition_of(TopicPartition { topic_id: RECREATED, ..orders() }, &[1, 2, 3]))
+    }
+
+    #[test]
+    fn check_allows_old_offset_only_from_broker_that_does_not_know_new_topic() {
+        // Broker 1 is the coordinator, and only broker 2 has stale metadata.
+        let is_allowed = |broker| {
+            let fixture = committed(orders().topic_id);
+            let stale = ReplicaEvent::MetadataImage { next: fixture.ledger.image.offset(), digest: 0 };
+            broker_returns(recreate(fixture.replica(2, stale)), broker, 2).is_ok()
+        };
+        assert_eq!([1, 2, 3].map(is_allowed), [false, true, false]);
+    }
+
     #[test]
     fn check_fails_when_fetched_offset_belongs_to_deleted_topic() {
-        let recreated = |topic_id| {
-            let fixture = committed(topic_id).record(Record::RemoveTopic { topic_id: orders().topic_id });
-            let fixture = fixture.record(Record::Topic { name: "orders".into(), topic_id: RECREATED });
-            fixture.record(partition_of(TopicPartition { topic_id: RECREATED, ..orders() }, &[1, 2, 3]))
-        };
+        let recreated = |topic_id| recreate(committed(topic_id));
         assert!(fetch_returns(recreated(orders().topic_id), 2).is_err());
         assert!(fetch_returns(recreated(orders().topic_id), 0).is_ok());
         assert!(fetch_returns(recreated(RECREATED), 2).is_ok(), "the member committed it to the new topic");
