@@ -164,8 +164,12 @@ impl OneOwner {
 }
 
 /// Returns whether a late response has made a member part of a classic group that is deleted by now. Its generation
-/// only has the same number as one of the new group.
+/// only has the same number as one of the new group. A migration also writes a tombstone, but keeps the member.
 fn is_of_deleted_group(ledger: &Ledger, group: &str, id: &str, generation: i32) -> bool {
+    let migrated = ledger.groups.assignments(group).rev().find(|(_, member, _)| ***member == *id);
+    if migrated.is_some_and(|(_, _, value)| value.is_some()) {
+        return false;
+    }
     let records = || ledger.groups.classic(group).rev().map(|(_, value)| value);
     let has_member =
         |it: &ClassicGroupValue| it.generation.0 == generation && it.members.iter().any(|member| *member.member == *id);
@@ -245,6 +249,16 @@ mod tests {
             fixture.member(assigned(1, 1, vec![orders_name()])).verdict.is_ok()
         };
         assert_eq!([false, true].map(is_allowed), [false, true]);
+    }
+
+    #[test]
+    fn check_fails_when_partition_has_two_owners_after_migration() {
+        let classic = generation_with_member(1, "", None);
+        let tombstone = Record::ClassicGroup { group: classic.group().clone(), value: None };
+        let records = vec![classic, tombstone, assignment("", 1, &[0], &[])];
+        let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, records).member(assigned(1, 1, vec![orders_name()]));
+        assert_eq!(fixture.verdict, Ok(()));
+        assert!(fixture.member(assigned(2, 1, vec![orders_name()])).verdict.is_err());
     }
 
     #[test]
