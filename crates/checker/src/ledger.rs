@@ -289,6 +289,7 @@ impl Ledger {
         self.transactions.newly_committed.clear();
         (self.new_record, self.newly_lost) = (None, None);
         self.track_metadata_offset(observed);
+        self.forget_abandoned_removals();
         match observed.event {
             AnyEvent::Log(event) => self.log_event(observed.broker, event),
             AnyEvent::Replica(event) => self.replica_event(observed.broker, event),

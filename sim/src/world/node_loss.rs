@@ -59,7 +59,9 @@ impl SimCluster {
         let ledger = &self.shared.borrow().checker.ledger;
         all.find(|id| {
             self.is_up(*id)
-                && self.has_quorum_without(*id)
+                // The node returns, so the late removal of a voter cannot cost the quorum for ever.
+                && self.has_majority_without(*id)
+                && self.voter_catching_up().is_none()
                 && self.may_crash(*id, false)
                 && !ledger.has_corruption(BrokerId(*id))
                 && ledger.stays_writable_without(BrokerId(*id))
@@ -74,8 +76,12 @@ impl SimCluster {
 
     /// Returns whether a majority of the voters remains without this node, and no voter is still catching up.
     fn has_quorum_without(&self, id: i32) -> bool {
+        self.has_majority_without(id) && self.has_all_voters()
+    }
+
+    fn has_majority_without(&self, id: i32) -> bool {
         let controllers = self.voters();
         let left = controllers.iter().filter(|other| **other != id && !self.is_lost(**other)).count();
-        left > controllers.len() / 2 && self.has_all_voters()
+        left > controllers.len() / 2
     }
 }

@@ -30,7 +30,7 @@ impl SimCluster {
     pub(super) fn has_all_voters(&self) -> bool {
         self.voter_catching_up().is_none()
             && !self.dynamic_quorum.has_removed_voter()
-            && !self.ledger().has_leaving_voter()
+            && self.ledger().leaving_voters().is_empty()
     }
 
     /// Returns whether the quorum can tolerate another change. A voter may need all other voters in order to catch up.

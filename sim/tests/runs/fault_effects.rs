@@ -109,3 +109,25 @@ timeline = [
     let expiries = (1..=5).filter(|seed| run_lines(lines, *seed).exemptions.contains_key("expired_producer"));
     assert_ne!(expiries.count(), 0);
 }
+
+/// Asserts that the run has omitted these steps, by number and reason, and no others.
+fn assert_omitted(RunOutcome { omitted_steps, .. }: &RunOutcome, expected: &[(u32, &str)]) {
+    assert_eq!(omitted_steps.len(), expected.len(), "{omitted_steps:?}");
+    for (text, (step, reason)) in omitted_steps.iter().zip(expected) {
+        assert!(text.starts_with(&format!("step {step} ")) && text.contains(reason), "{omitted_steps:?}");
+    }
+}
+
+#[test]
+fn abandoned_voter_removal_is_reported_and_withholds_faults_only_while_it_may_take_effect() {
+    let lines = r#"
+duration = "40s"
+cluster.dynamic_quorum = true
+timeline = [
+  { at = "1s", fault = "pause", node = "all", duration = "6s" },
+  { at = "1500ms", fault = "remove-voter", node = 1, duration = "1s", optional = true },
+  { at = "9s", fault = "replace-metadata-disk", node = 2, duration = "1s", optional = true },
+  { at = "35s", fault = "replace-metadata-disk", node = 2, duration = "1s" },
+]"#;
+    assert_omitted(&run_lines(lines, 1), &[(2, "had not removed the voter"), (3, "must keep all metadata")]);
+}

@@ -1,7 +1,7 @@
 //! Pure. The metadata quorum in the ledger: each node's metadata offset, the voters that are catching up, and the
 //! images that a restore rolled back.
 
-use super::{Ledger, NEVER};
+use super::{Ledger, NEVER, SECOND};
 use crate::event::{
     ClusterEvent,
     observed::{AnyEvent, ObservedEvent},
@@ -11,6 +11,10 @@ use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::{image::Image, record::Record};
 use protocol::ids::{BrokerId, MetadataOffset, TopicId};
+
+/// How long the removal of a voter may still take effect once nothing is disturbed, in nanoseconds. The operator may be
+/// in a round of three requests, each with a timeout of 3 s.
+const REMOVAL_MAX_NS: u64 = 10 * SECOND;
 
 /// What the restores of the quorum have undone.
 #[derive(Clone, Debug, Default)]
@@ -61,9 +65,15 @@ impl Ledger {
         roles.clone().next().is_some() && roles.into_iter().all(|(_, next)| *next == self.image.offset())
     }
 
-    /// Returns whether the removal of a voter was requested, and may still take effect.
-    pub fn has_leaving_voter(&self) -> bool {
-        !self.leaving_voters.is_empty()
+    /// Returns the voters whose removal was requested, and may still take effect.
+    pub fn leaving_voters(&self) -> &SortedSet<BrokerId> {
+        &self.leaving_voters
+    }
+
+    pub(super) fn forget_abandoned_removals(&mut self) {
+        if !self.leaving_voters.is_empty() && self.now.saturating_sub(self.health.all_undisturbed_since()) > REMOVAL_MAX_NS {
+            self.leaving_voters.clear();
+        }
     }
 
     pub(super) fn controller_event(&mut self, node: BrokerId, event: &ControllerEvent) {

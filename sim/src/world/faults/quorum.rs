@@ -3,6 +3,7 @@
 
 use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::{event::Impairment, world::SimCluster};
+use protocol::ids::BrokerId;
 
 /// Makes a controller found a second quorum, until the fault ends.
 pub const FORMAT_STANDALONE: FaultKind =
@@ -63,7 +64,11 @@ fn take_logs_away(cluster: &mut SimCluster, _target: FaultTarget<'_>) -> BeginRe
 fn remove_voter(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
     cluster.remove_voter(node)?;
     let fault = Fault::on_node(node, format!("remove voter {node}"));
-    Ok(fault.healed_by(move |cluster| cluster.want_vote(node, true)))
+    Ok(fault.ended_by(move |cluster| {
+        cluster.want_vote(node, true);
+        let is_voter = cluster.ledger().leaving_voters().contains(&BrokerId(node));
+        if is_voter { EndResult::Incomplete("the quorum had not removed the voter yet") } else { EndResult::Done }
+    }))
 }
 
 fn restore(cluster: &mut SimCluster, _target: FaultTarget<'_>) -> BeginResult {
