@@ -131,3 +131,25 @@ timeline = [
 ]"#;
     assert_omitted(&run_lines(lines, 1), &[(2, "had not removed the voter"), (3, "must keep all metadata")]);
 }
+
+#[test]
+fn client_loss_spares_only_last_reader_of_each_topic_in_group() {
+    let lines = r#"
+duration = "2s"
+timeline = [
+  { at = "1s", fault = "client-loss", node = "client 1" },
+  { at = "1s", fault = "client-loss", node = "client 2", optional = true },
+]
+[[topic]]
+name = "invoices"
+[[workload]]
+kind = "group"
+topic = "orders"
+clients = 2
+properties = { "group.id" = "readers" }
+[[workload]]
+kind = "group"
+topic = "invoices"
+properties = { "group.id" = "readers" }"#;
+    assert_omitted(&run_lines(lines, 1), &[(2, "the last member of its group for its topic")]);
+}

@@ -71,7 +71,9 @@ impl Ledger {
     }
 
     pub(super) fn forget_abandoned_removals(&mut self) {
-        if !self.leaving_voters.is_empty() && self.now.saturating_sub(self.health.all_undisturbed_since()) > REMOVAL_MAX_NS {
+        if !self.leaving_voters.is_empty()
+            && self.now.saturating_sub(self.health.all_undisturbed_since()) > REMOVAL_MAX_NS
+        {
             self.leaving_voters.clear();
         }
     }

@@ -112,6 +112,20 @@ fn run_fails_when_rolling_restart_waits_for_node_that_is_down() {
     );
 }
 
+/// A node can be paused only while it runs, so the first step that fails shows which pauses have ended.
+#[test]
+fn end_of_pause_resumes_only_process_that_it_paused() {
+    let steps = [
+        "{ at = '0s', fault = 'pause', node = 2, duration = '2s' }",
+        "{ at = '0s', fault = 'kill', node = 2, duration = '1ms' }",
+        "{ at = '0s', fault = 'pause', node = 3, duration = '1ms' }",
+        "{ at = '1s', fault = 'pause', node = 3, duration = '1ms' }",
+        "{ at = '1s', fault = 'pause', node = 2 }",
+        "{ at = '2500ms', fault = 'pause', node = 2 }",
+    ];
+    fails_in_both_worlds(&steps.join(", "), "as written: step 6 (pause of 2) did not happen");
+}
+
 #[test]
 fn cluster_run_is_usage_error_when_fault_needs_simulator() {
     let (code, _, stderr) = run("duration = '1s'\ntimeline = [{ at = '0s', fault = 'clock-jump', node = 1 }]", &[]);

@@ -111,7 +111,9 @@ mod tests {
     use super::*;
     use crate::{
         event::ClientEvent,
-        invariants::fixture::{Fixture, commit, member, named_partition, offset_fetch, orders, orders_name, partition_of, tag},
+        invariants::fixture::{
+            Fixture, commit, member, named_partition, offset_fetch, orders, orders_name, partition_of, tag,
+        },
     };
     use broker_event::ReplicaEvent;
     use metadata::record::Record;
@@ -159,7 +161,8 @@ mod tests {
         let request = MemberAction::FetchInvoked { attempt: 0, partitions: vec![orders_name()] };
         let offsets = [(orders_name(), (Offset(offset), String::new()))].into();
         let response = MemberAction::FetchCompleted { attempt: 0, offsets };
-        let fixture = fixture.member(MemberEvent { member: member(2), action: request }).exchange(broker, offset_fetch());
+        let fixture =
+            fixture.member(MemberEvent { member: member(2), action: request }).exchange(broker, offset_fetch());
         fixture.member(MemberEvent { member: member(2), action: response }).verdict
     }
 

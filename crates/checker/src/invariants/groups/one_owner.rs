@@ -256,7 +256,8 @@ mod tests {
         let classic = generation_with_member(1, "", None);
         let tombstone = Record::ClassicGroup { group: classic.group().clone(), value: None };
         let records = vec![classic, tombstone, assignment("", 1, &[0], &[])];
-        let fixture = Fixture::new(INVARIANT).cluster().groups(0, 1, records).member(assigned(1, 1, vec![orders_name()]));
+        let fixture =
+            Fixture::new(INVARIANT).cluster().groups(0, 1, records).member(assigned(1, 1, vec![orders_name()]));
         assert_eq!(fixture.verdict, Ok(()));
         assert!(fixture.member(assigned(2, 1, vec![orders_name()])).verdict.is_err());
     }
