@@ -395,7 +395,7 @@ impl Partition {
 
     /// Returns the extent of the log, which the controller uses to find the most complete replica.
     pub fn extent(&self) -> LogExtent {
-        let log = &self.replica.lock().log;
+        let Replica { log, state, .. } = &*self.replica.lock();
         let end = log.log_end_offset();
         let epochs = log.epochs();
         let newest = epochs[epochs.len().saturating_sub(EPOCHS_MAX)..].iter();
@@ -403,6 +403,8 @@ impl Partition {
             last_epoch: log.epoch_for(end.plus(-1)),
             end,
             epochs: newest.map(|entry| (entry.leader_epoch, entry.start_offset)).collect(),
+            high_watermark: state.high_watermark(),
+            unconfirmed_from: log.unconfirmed_batch().map(|batch| batch.base_offset),
         }
     }
 

@@ -7,7 +7,7 @@
 //!
 //! Logs are ranked by their last leader epoch and their end offset, and damaged records count as present
 //! (`crates/protocol/src/internal/log_extent.rs`). If only one log ends in a leader epoch that never had a leader, that epoch
-//! is corrupt, and the log is ranked by its previous epoch.
+//! is corrupt, and the log is ranked by its previous epoch. So is a log whose last epoch another one [refutes](LogExtent::refutes).
 //!
 //! # Unclean leader election
 //!
@@ -186,8 +186,8 @@ fn reported<'a>(image: &Image, reports: &'a PartitionReports, replica: BrokerId)
     image.broker(replica).is_some_and(|broker| broker.epoch == *broker_epoch).then_some(report)
 }
 
-/// Returns the reported candidate with the most complete log. Ties go to an intact log, then to the last known leader,
-/// then to the first replica in the assignment.
+/// Returns the reported candidate with the most complete log. Ties go to a log with intact leader epochs, then to one
+/// without damage, then to the last known leader, then to the first replica in the assignment.
 #[instrumentation::mutate]
 fn most_complete(
     image: &Image,
@@ -205,22 +205,21 @@ fn most_complete(
     // restore.
     let is_ahead = |extent: &LogExtent| extent.last_epoch >= Some(state.leader_epoch);
     let is_confirmed = reported.clone().filter(|(_, extent, _)| is_ahead(extent)).count() > 1;
-    let last_led =
-        |extent: &LogExtent| extent.epochs.iter().map(|(epoch, _)| *epoch).rfind(|epoch| *epoch < state.leader_epoch);
     let corrected: Vec<_> = reported
-        .map(|(replica, extent, is_corrupt)| match is_ahead(extent) && !is_confirmed {
-            true => (replica, LogExtent { last_epoch: last_led(extent), ..extent.clone() }, true),
-            false => (replica, extent.clone(), is_corrupt),
+        .clone()
+        .map(|(replica, extent, is_corrupt)| {
+            let is_epoch_corrupt = is_ahead(extent) && !is_confirmed
+                || reported.clone().any(|(_, other, _)| other.refutes(extent, state.unclean_epoch));
+            let mut epochs = extent.epochs.iter().map(|(epoch, _)| *epoch);
+            let previous = epochs.rfind(|epoch| *epoch < state.leader_epoch && Some(*epoch) < extent.last_epoch);
+            let last_epoch = if is_epoch_corrupt { previous } else { extent.last_epoch };
+            let rank = (!is_epoch_corrupt, !is_corrupt, state.last_known_elr.contains(&replica));
+            (replica, LogExtent { last_epoch, ..extent.clone() }, rank)
         })
         .collect();
-    let reported = corrected.iter().map(|(replica, extent, is_corrupt)| (*replica, extent, *is_corrupt));
-    let most_complete = reported.reduce(|best, next| {
-        // Among equally complete logs, prefer an intact one, then the last known leader's.
-        let rank = |(replica, _, is_corrupt): (BrokerId, &LogExtent, bool)| {
-            (!is_corrupt, state.last_known_elr.contains(&replica))
-        };
-        let comes_first = !best.1.is_more_complete_than(next.1) && rank(next) > rank(best);
-        let is_better = next.1.is_more_complete_than(best.1) || comes_first;
+    let most_complete = corrected.iter().reduce(|best, next| {
+        let comes_first = !best.1.is_more_complete_than(&next.1) && next.2 > best.2;
+        let is_better = next.1.is_more_complete_than(&best.1) || comes_first;
         if runtime::mutated!(
             "replaced-disk-is-trusted",
             is_better,
@@ -231,7 +230,7 @@ fn most_complete(
             best
         }
     });
-    let most_complete = most_complete.map(|(replica, ..)| replica);
+    let most_complete = most_complete.map(|(replica, ..)| *replica);
     runtime::mutated!(
         "last-leader-leads",
         most_complete,
@@ -303,8 +302,29 @@ mod tests {
         leaders_after(&mut fixture, &[(1, (2, 100)), (3, (1, 150))]);
         let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
         let epochs = [(1, 0), (2, 50), (18, 100)].map(|(epoch, start)| (LeaderEpoch(epoch), Offset(start))).to_vec();
-        fixture.report_extent(2, tp, LogExtent { last_epoch: Some(LeaderEpoch(18)), end: Offset(101), epochs });
+        fixture.report_extent(2, tp, LogExtent { last_epoch: Some(LeaderEpoch(18)), end: Offset(101), epochs, ..LogExtent::default() });
         assert_eq!(leader(&fixture), Some(2));
+    }
+
+    #[test]
+    fn recovery_distrusts_unconfirmed_leader_epoch_that_starts_among_committed_records() {
+        // The end and the high watermark of log 1, the unconfirmed batch of log 3, and the leader.
+        let cases = [(100, 10, Some(9), 1), (10, 10, Some(9), 1), (100, 9, Some(9), 3), (100, 10, None, 3)];
+        for (end, high_watermark, unconfirmed_from, elected) in cases {
+            let mut fixture = crashed(&[], &[1, 2, 3]);
+            leaders_after(&mut fixture, &[(2, (0, 5))]);
+            let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
+            let epochs = [(LeaderEpoch(0), Offset(0)), (LeaderEpoch(1), Offset(9))];
+            let log = |last: usize, end| LogExtent {
+                last_epoch: Some(epochs[last].0),
+                end: Offset(end),
+                epochs: epochs[..=last].to_vec(),
+                ..LogExtent::default()
+            };
+            fixture.report_extent(1, tp, LogExtent { high_watermark: Offset(high_watermark), ..log(0, end) });
+            fixture.report_extent(3, tp, LogExtent { unconfirmed_from: unconfirmed_from.map(Offset), ..log(1, 10) });
+            assert_eq!(leader(&fixture), Some(elected), "{end} {high_watermark} {unconfirmed_from:?}");
+        }
     }
 
     #[test]

@@ -16,9 +16,20 @@ pub struct LogExtent {
     pub end: Offset,
     /// The start offsets of up to [`EPOCHS_MAX`] of the most recent leader epochs, in ascending order.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The replica's high watermark, which after a crash is the checkpointed one.
+    pub high_watermark: Offset,
+    /// The base offset of the last batch, if only that batch shows `last_epoch`, which its CRC does not cover.
+    pub unconfirmed_from: Option<Offset>,
 }
 
 impl LogExtent {
+    /// Returns whether this log shows that the last leader epoch of `other` is corrupt: it starts among the committed
+    /// records of an earlier one. Only an unclean election allows that, and `unclean_epoch` is that of the last one.
+    pub fn refutes(&self, other: &Self, unclean_epoch: Option<LeaderEpoch>) -> bool {
+        let is_earlier = self.last_epoch.is_some() && (unclean_epoch..other.last_epoch).contains(&self.last_epoch);
+        is_earlier && other.unconfirmed_from.is_some_and(|start| start < self.high_watermark)
+    }
+
     /// Returns whether this log has more committed records than `other`.
     ///
     /// The log whose last record has the higher leader epoch contains all committed records of the other log, and more.
@@ -38,7 +49,18 @@ mod tests {
 
     fn log(epochs: &[(i32, i64)], end: i64) -> LogExtent {
         let epochs: Vec<_> = epochs.iter().map(|(epoch, start)| (LeaderEpoch(*epoch), Offset(*start))).collect();
-        LogExtent { last_epoch: epochs.last().map(|(epoch, _)| *epoch), end: Offset(end), epochs }
+        LogExtent { last_epoch: epochs.last().map(|(epoch, _)| *epoch), end: Offset(end), epochs, ..LogExtent::default() }
+    }
+
+    #[test]
+    fn committed_records_refute_only_later_leader_epoch_without_unclean_election() {
+        let doubtful = LogExtent { unconfirmed_from: Some(Offset(9)), ..log(&[(2, 0), (3, 9)], 10) };
+        let refutes = |epochs: &[(i32, i64)], unclean_epoch: Option<i32>| {
+            let witness = LogExtent { high_watermark: Offset(10), ..log(epochs, 10) };
+            witness.refutes(&doubtful, unclean_epoch.map(LeaderEpoch))
+        };
+        assert_eq!([None, Some(2), Some(3)].map(|unclean| refutes(&[(2, 0)], unclean)), [true, true, false]);
+        assert!(!refutes(&[(2, 0), (3, 9)], None) && !refutes(&[], None));
     }
 
     #[test]
