@@ -296,6 +296,7 @@ impl ReplicaManager {
             position: CopyPosition::at(origin.log.offsets.start),
             peers: None,
             asked_for: None,
+            borrowed_epoch: None,
         };
         copy.converge().await?;
         if !is_in_place {

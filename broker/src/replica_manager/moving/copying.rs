@@ -1,7 +1,7 @@
 //! Fills a future log with verified batches: those of the replica's own log, and where that is damaged or outdated,
 //! those of other replicas. [`super::plan`] chooses the sources.
 
-use super::plan::{CopyPlan, CopyPosition, Source, Step};
+use super::plan::{CopyPlan, CopyPosition, Source, Step, with_history};
 use super::{MoveError, MoveProgress, POLL_INTERVAL};
 use crate::partition::Partition;
 use crate::partition::context::monotonic_now;
@@ -32,6 +32,8 @@ pub(super) struct FutureLog<'a> {
     pub peers: Option<Peers>,
     /// The offset of the hole for which the other replicas were last asked again.
     pub asked_for: Option<Offset>,
+    /// See [`with_history`].
+    pub borrowed_epoch: Option<LeaderEpoch>,
 }
 
 impl FutureLog<'_> {
@@ -101,7 +103,8 @@ impl FutureLog<'_> {
         if self.peers.is_none() && own.repair.is_some() {
             self.peers.insert(Peers::default()).refresh(self.manager, tp).await;
         }
-        let sources = self.sources(&own.log, repair);
+        let own = &self.history(own).ok_or(MoveError::Changed)?;
+        let sources = self.sources(own, repair);
         let has_all_sources = repair.outdated_by.is_none() && self.peers.as_ref().is_some_and(|it| it.is_complete);
         let accepts_loss = repair.accepts_loss && has_all_sources;
         let (from, plan) = (self.position.offset, CopyPlan { sources: &sources, offsets, accepts_loss });
@@ -110,10 +113,10 @@ impl FutureLog<'_> {
                 self.partition.set_repair_status(RepairStatus::Rebuilding);
                 // An accepted loss allows a source that may miss a deletion, but only as the last resort.
                 if self.position.continued_from(source).is_none()
-                    && let Some(found) = self.read_joinable(&plan, &own.log).await
+                    && let Some(found) = self.read_joinable(&plan, own).await
                 {
                     found
-                } else if let Some(chunk) = self.read(source, from..to, &own.log).await {
+                } else if let Some(chunk) = self.read(source, from..to, own).await {
                     (source, chunk)
                 } else {
                     time::sleep(POLL_INTERVAL).await;
@@ -121,14 +124,14 @@ impl FutureLog<'_> {
                 }
             }
             Step::Join => {
-                let Some(found) = self.read_joinable(&plan, &own.log).await else {
-                    let has_learned = self.verify_hidden_batches(&sources, &own.log).await;
+                let Some(found) = self.read_joinable(&plan, own).await else {
+                    let has_learned = self.verify_hidden_batches(&sources, own).await;
                     return Ok((!has_learned).then_some(RepairStatus::NoIntactCopy));
                 };
                 self.partition.set_repair_status(RepairStatus::Rebuilding);
                 found
             }
-            Step::Skip(_) | Step::Wait if self.verify_hidden_batches(&sources, &own.log).await => return Ok(None),
+            Step::Skip(_) | Step::Wait if self.verify_hidden_batches(&sources, own).await => return Ok(None),
             // A replica may have started since the copy began.
             Step::Skip(_) if self.asked_for != Some(from) => {
                 (self.asked_for, self.peers) = (Some(from), None);
@@ -205,6 +208,15 @@ impl FutureLog<'_> {
         false
     }
 
+    /// Calls [`with_history`] for the leader's log. The others may have diverged, which is only better than a hole.
+    fn history(&mut self, own: &MoveSource) -> Option<LogDescription> {
+        let leader = self.manager.context.image.get().partition(self.partition.id()).and_then(|state| state.leader);
+        let may_lend = |broker| leader == Some(broker) || own.repair.is_some_and(|repair| repair.accepts_loss);
+        let logs = self.peers.iter().flat_map(|peers| &peers.logs);
+        let lenders: Vec<_> = logs.filter_map(|(broker, log)| may_lend(*broker).then_some(log)).collect();
+        with_history(&own.log, &lenders, &mut self.borrowed_epoch)
+    }
+
     /// Returns the logs to copy from. An outdated log must afterwards continue from the leader's, so it takes only that.
     fn sources(&self, own: &LogDescription, repair: Repair) -> Vec<Source> {
         let peers = self.peers.iter().flat_map(|peers| &peers.logs).map(|(broker, log)| (*broker, log));
@@ -214,13 +226,9 @@ impl FutureLog<'_> {
     }
 
     fn source(&self, broker: BrokerId, log: &LogDescription, own: &LogDescription) -> Source {
-        // A log that has lost all its batches and their leader epochs has no history to compare, and takes the leader's.
-        let leader = self.manager.context.image.get().partition(self.partition.id()).and_then(|state| state.leader);
-        let has_history = own.epochs.first().is_some_and(|(_, start)| *start < own.offsets.end);
-        let history = if !has_history && leader == Some(broker) { log } else { own };
         match broker == self.manager.context.local {
             true => Source::own(broker, log),
-            false => Source::peer(broker, log, history, self.partition.unclean_epoch()),
+            false => Source::peer(broker, log, own, self.partition.unclean_epoch()),
         }
     }
 

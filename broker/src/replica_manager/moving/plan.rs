@@ -75,6 +75,23 @@ fn common_end(one: &LogDescription, other: &LogDescription) -> Offset {
     common.next().map_or(compacted.min(other.offsets.end), |(one, other)| one.min(other))
 }
 
+/// Returns `own` with the leader epochs that its sources must have. A log that has lost all of them with its batches
+/// takes the latest history among `lenders`, whose last epoch it keeps in `borrowed`. Returns `None` if that has changed:
+/// the copy must then start again, or it could join two logs that diverge.
+#[instrumentation::mutate]
+pub fn with_history(
+    own: &LogDescription,
+    lenders: &[&LogDescription],
+    borrowed: &mut Option<LeaderEpoch>,
+) -> Option<LogDescription> {
+    if own.epochs.first().is_some_and(|(_, start)| *start < own.offsets.end) {
+        return borrowed.is_none().then(|| own.clone());
+    }
+    let histories = lenders.iter().filter_map(|log| Some((log.epochs.last()?.0, &log.epochs)));
+    let Some((last, epochs)) = histories.max_by_key(|(last, _)| *last) else { return Some(own.clone()) };
+    (*borrowed.get_or_insert(last) == last).then(|| LogDescription { epochs: epochs.clone(), ..own.clone() })
+}
+
 /// How far a future log is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CopyPosition {

@@ -218,3 +218,23 @@ fn peer_supplies_leader_epochs_that_it_has_compacted_away() {
     };
     assert_eq!((supplied(Offset(2)), supplied(Offset(0))), (Some(Offset(1)), None));
 }
+
+#[test]
+fn log_without_leader_epochs_copies_only_one_history() {
+    let describe = |slots| Log { slots, ..Log::default() }.describe();
+    let (deposed, latest) = (describe([Intact, Foreign, Foreign]), describe([Intact; 3]));
+    let own = LogDescription { epochs: Vec::new(), ..latest.clone() };
+    let supplied = |lenders: &[&LogDescription], borrowed: &mut Option<LeaderEpoch>| {
+        let own = with_history(&own, lenders, borrowed)?;
+        let end = |log: &LogDescription| Source::peer(BrokerId(1), log, &own, None).end_from(Offset(0));
+        Some([&deposed, &latest].map(|log| end(log).map_or(0, |end| end.0)))
+    };
+    let borrowed = &mut None;
+    assert_eq!(supplied(&[&deposed], borrowed), Some([3, 1]));
+    assert_eq!(supplied(&[], borrowed), Some([0, 0]));
+    assert_eq!(supplied(&[&deposed], borrowed), Some([3, 1]));
+    assert_eq!(supplied(&[&latest], borrowed), None, "the leader has changed");
+    assert_eq!(with_history(&latest, &[&deposed], borrowed), None, "the log has fetched batches meanwhile");
+    assert_eq!(supplied(&[&latest, &deposed], &mut None), Some([1, 3]));
+    assert_eq!(with_history(&deposed, &[&latest], &mut None).as_ref(), Some(&deposed));
+}
