@@ -162,11 +162,11 @@ impl SegmentScanner {
             return Ok(true);
         }
         // The CRC tells zeros that a producer wrote from lost ones.
-        let (mut written_to, mut flipped) = (start, Vec::new());
+        let (mut written_to, mut flipped_sectors) = (start, Vec::new());
         while written_to < end
             && let Some((header, Some(byte))) = self.damaged_header(written_to)?
         {
-            flipped.push(written_to + byte);
+            flipped_sectors.push((written_to + byte) / SECTOR_BYTES);
             written_to += header.size() as u64;
         }
         let offset_max = if has_gaps { damage.offsets.end } else { damage.offsets.start };
@@ -177,7 +177,7 @@ impl SegmentScanner {
             let is_written = match at == start {
                 true => offset_max.0.to_be_bytes().starts_with(bytes),
                 false => {
-                    sector_end.min(end) <= written_to && !flipped.iter().any(|byte| (at..sector_end).contains(byte))
+                    sector_end.min(end) <= written_to && flipped_sectors.binary_search(&(at / SECTOR_BYTES)).is_err()
                 }
             };
             if !is_written && bytes.iter().all(|byte| *byte == 0) {
