@@ -319,3 +319,48 @@ fn from_records(
     observe::emit(|| ReplicaEvent::MetadataImage { next: image.offset(), digest: image.digest() });
     Ok(Some((image, changes)))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inter_broker::InterBrokerClient;
+    use crate::replica_manager::FetcherCommand;
+    use crate::replication::{fetcher::FetcherConfig, fetchers::FetcherManager};
+    use protocol::ids::LeaderEpoch;
+    use runtime::simulation::{self, SimOptions};
+    use runtime::sync::{mpsc, shutdown};
+
+    #[test]
+    fn fetchers_apply_rest_of_image_only_once_it_is_published() {
+        let run = simulation::run(1, SimOptions::default(), || async {
+            let (partition, context) = crate::partition::tests::following().await;
+            let config = FetcherConfig {
+                brokers: InterBrokerClient { local: context.local, listener: String::new(), security: None },
+                rack: String::new(),
+                wait_max: MAX_WAIT,
+                bytes_min: 1,
+                partition_bytes_max: BYTES_MAX,
+                response_bytes_max: BYTES_MAX,
+                backoff_max: MAX_WAIT,
+                socket_timeout: MAX_WAIT,
+            };
+            let (cache, image) = (MetadataCache::new(), Image::clone(&context.image.get()));
+            let ((commands, changes), (_trigger, stop)) = (mpsc::unbounded_channel(), shutdown());
+            let fetchers = FetcherManager::new(context.clone(), config, changes);
+            let _running = runtime::task::spawn("fetchers", fetchers.run(cache.clone(), stop));
+            // Each fetcher holds the context.
+            let without_fetcher = Arc::strong_count(&context);
+
+            cache.announced.store(image.offset().0, Ordering::Release);
+            let first = FetcherCommand::Stop { partition: partition.id() };
+            let second = FetcherCommand::Follow { partition, leader: BrokerId(1), leader_epoch: LeaderEpoch(0) };
+            assert!(commands.send(first).is_ok() && commands.send(second).is_ok());
+            time::sleep(PUBLICATION_WAIT_MAX / 4).await;
+            assert_eq!(Arc::strong_count(&context), without_fetcher);
+            cache.replace(image);
+            time::sleep(PUBLICATION_WAIT_MAX / 4).await;
+            assert!(Arc::strong_count(&context) > without_fetcher);
+        });
+        run.result.expect("the simulation succeeds");
+    }
+}

@@ -302,7 +302,11 @@ mod tests {
         leaders_after(&mut fixture, &[(1, (2, 100)), (3, (1, 150))]);
         let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
         let epochs = [(1, 0), (2, 50), (18, 100)].map(|(epoch, start)| (LeaderEpoch(epoch), Offset(start))).to_vec();
-        fixture.report_extent(2, tp, LogExtent { last_epoch: Some(LeaderEpoch(18)), end: Offset(101), epochs, ..LogExtent::default() });
+        fixture.report_extent(
+            2,
+            tp,
+            LogExtent { last_epoch: Some(LeaderEpoch(18)), end: Offset(101), epochs, ..LogExtent::default() },
+        );
         assert_eq!(leader(&fixture), Some(2));
     }
 

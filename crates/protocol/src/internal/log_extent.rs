@@ -49,7 +49,12 @@ mod tests {
 
     fn log(epochs: &[(i32, i64)], end: i64) -> LogExtent {
         let epochs: Vec<_> = epochs.iter().map(|(epoch, start)| (LeaderEpoch(*epoch), Offset(*start))).collect();
-        LogExtent { last_epoch: epochs.last().map(|(epoch, _)| *epoch), end: Offset(end), epochs, ..LogExtent::default() }
+        LogExtent {
+            last_epoch: epochs.last().map(|(epoch, _)| *epoch),
+            end: Offset(end),
+            epochs,
+            ..LogExtent::default()
+        }
     }
 
     #[test]

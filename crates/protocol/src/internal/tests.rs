@@ -35,7 +35,13 @@ fn report(replicas: usize) -> ReplicaLogInfoRequest {
     let replica = ReplicaLogInfo {
         partition: TopicPartition { topic_id: TopicId::ZERO, partition: PartitionIndex(i32::MAX) },
         current_leader_epoch: epoch,
-        log: Some(LogExtent { last_epoch: Some(epoch), end, epochs: vec![(epoch, end); EPOCHS_MAX], high_watermark: end, unconfirmed_from: Some(end) }),
+        log: Some(LogExtent {
+            last_epoch: Some(epoch),
+            end,
+            epochs: vec![(epoch, end); EPOCHS_MAX],
+            high_watermark: end,
+            unconfirmed_from: Some(end),
+        }),
         is_corrupt: true,
         is_placeholder: false,
     };
