@@ -329,10 +329,12 @@ impl ReplicaManager {
         self.write_metadata_checkpoint(dir_index).await;
         self.write_high_watermarks(dir_index).await;
         self.write_recovery_points(dir_index).await;
-        is_clean &= !directory.has_failed() && !directory.checkpoints.lock().await.is_any_unmarked;
+        let stored = directory.checkpoints.lock().await;
+        is_clean &= !directory.has_failed() && !stored.is_any_unmarked;
         is_clean &= !directory.has_stale_checkpoint.load(Ordering::Acquire);
         if let Some(broker_epoch) = broker_epoch.filter(|_| is_clean)
-            && let Err(error) = directory::write_clean_shutdown(&directory.disk, broker_epoch).await
+            && let Err(error) =
+                directory::write_clean_shutdown(&directory.disk, broker_epoch, &stored.recovery_points).await
         {
             tracing::warn!(directory = %directory.disk.root(), %error, "failed to write the clean shutdown file");
         }

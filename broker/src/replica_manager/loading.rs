@@ -156,10 +156,11 @@ impl ReplicaManager {
             jobs: JobLists::default(),
         });
         let (mut logs, mut interrupted, mut corrupt_logs) = (Vec::new(), Vec::new(), SortedSet::new());
-        let mut proof = opened[0].shutdown.and_then(|shutdown| shutdown.broker_epoch).filter(|_| offline.is_empty());
+        let epoch_of = |opened: &OpenedDirectory| opened.shutdown.as_ref()?.broker_epoch;
+        let mut proof = epoch_of(&opened[0]).filter(|_| offline.is_empty());
         for (number, opened) in opened.iter().enumerate() {
             let loaded = load_logs(&config, &context, number, opened, &mut logs, &mut interrupted).await;
-            proof = proof.filter(|_| loaded.is_ok() && opened.shutdown == Some(CleanShutdown { broker_epoch: proof }));
+            proof = proof.filter(|_| loaded.is_ok() && epoch_of(opened) == proof);
             match loaded {
                 Ok(corrupt) => corrupt_logs.extend(corrupt),
                 Err(cause) => fail_during_load(number, opened, cause, &mut logs),
@@ -266,14 +267,15 @@ async fn open_directory(
         }
         read => read,
     };
-    let (recovery_points, other) = match read(checkpoint::RECOVERY_POINT)? {
-        lost if lost == Checkpoint::default() => (read(RECOVERY_POINT_COPY)?, checkpoint::RECOVERY_POINT),
-        points => (points, RECOVERY_POINT_COPY),
-    };
-    if read(other)? != recovery_points
-        && let Err(error) = recovery_points.write(&disk, other).await
-    {
-        tracing::warn!(%error, "failed to restore the second copy of the recovery points");
+    let (first, copy) = (read(checkpoint::RECOVERY_POINT)?, read(RECOVERY_POINT_COPY)?);
+    let at_shutdown = shutdown.as_ref().and_then(|shutdown| shutdown.recovery_points.as_ref());
+    let recovery_points = at_shutdown.unwrap_or(if first == Checkpoint::default() { &copy } else { &first }).clone();
+    for (stored, name) in [(copy, RECOVERY_POINT_COPY), (first, checkpoint::RECOVERY_POINT)] {
+        if stored != recovery_points
+            && let Err(error) = recovery_points.write(&disk, name).await
+        {
+            tracing::warn!(%error, "failed to restore a copy of the recovery points");
+        }
     }
     let checkpoints = Checkpoints {
         high_watermarks: read(checkpoint::HIGH_WATERMARK)?,

@@ -7,6 +7,7 @@
 
 mod kafka;
 
+use crate::checkpoint::Checkpoint;
 use crate::error::LogError;
 use crate::markers::Marker;
 use crate::recovery::{read_if_present, remove_if_present};
@@ -114,10 +115,26 @@ pub fn lock(disk: &Disk) -> Result<DirectoryLock, LogError> {
 }
 
 /// The contents of the clean shutdown file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CleanShutdown {
     /// The broker epoch at shutdown, if the file has one. It proves the clean shutdown to the controller (KIP-966).
     pub broker_epoch: Option<BrokerEpoch>,
+    /// The end offsets of the logs, which Kafka's file lacks. The checkpoint file does not suffice: a backup of a running
+    /// broker that is copied over the directory replaces that and the logs, and leaves this file.
+    pub recovery_points: Option<Checkpoint>,
+}
+
+impl CleanShutdown {
+    /// Parses the file, which is one flat JSON object. A malformed one proves nothing.
+    fn parse(json: &str) -> Self {
+        let value = |key| Some(json.split_once(key)?.1.trim_start().strip_prefix(':')?.trim_start());
+        let epoch = value("\"brokerEpoch\"").and_then(|rest| rest.split([',', '}']).next()?.trim().parse().ok());
+        let points = value("\"recoveryPoints\"").and_then(|rest| rest.split('"').nth(1));
+        match points.map(|text| Checkpoint::parse(&text.replace("\\n", "\n"))).transpose() {
+            Ok(recovery_points) => Self { broker_epoch: epoch.filter(|it| *it >= 0).map(BrokerEpoch), recovery_points },
+            Err(_) => Self::default(),
+        }
+    }
 }
 
 /// Reads the clean shutdown file and durably deletes it, so that a later crash counts as an unclean shutdown. Call it
@@ -131,25 +148,22 @@ pub async fn take_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, L
         remove_if_present(disk, CLEAN_SHUTDOWN)?;
         disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
     }
-    Ok(bytes.map(|bytes| CleanShutdown { broker_epoch: broker_epoch(&String::from_utf8_lossy(&bytes)) }))
+    Ok(bytes.map(|bytes| CleanShutdown::parse(&String::from_utf8_lossy(&bytes))))
 }
 
 /// Writes the clean shutdown file. Call it last, after all logs are closed and all checkpoints are written.
 ///
 /// # Errors
 /// On an I/O error, in which case the next start treats the shutdown as unclean.
-pub async fn write_clean_shutdown(disk: &Disk, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
-    let contents = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
+pub async fn write_clean_shutdown(
+    disk: &Disk,
+    broker_epoch: BrokerEpoch,
+    recovery_points: &Checkpoint,
+) -> Result<(), LogError> {
+    let points = recovery_points.encode().replace('\n', "\\n");
+    let contents = format!(r#"{{"version":0,"brokerEpoch":{broker_epoch},"recoveryPoints":"{points}"}}"#);
     let written = disk.write_atomically(CLEAN_SHUTDOWN, contents.as_bytes()).await;
     written.map_err(|error| LogError::io("write", CLEAN_SHUTDOWN, error))
-}
-
-/// Extracts `brokerEpoch` from the file, which is one flat JSON object. Returns `None` if it cannot be parsed.
-fn broker_epoch(json: &str) -> Option<BrokerEpoch> {
-    let (_, rest) = json.split_once("\"brokerEpoch\"")?;
-    let rest = rest.trim_start().strip_prefix(':')?.trim_start();
-    let digits = rest.find(|symbol: char| !symbol.is_ascii_digit()).unwrap_or(rest.len());
-    rest[..digits].parse().ok().map(BrokerEpoch)
 }
 
 /// Whether the disk is nearly full, in which case deletions are not delayed. Returns `false` if the free space is
@@ -409,9 +423,12 @@ mod tests {
 
     #[test]
     fn clean_shutdown_file_yields_broker_epoch() {
+        let broker_epoch = |json| CleanShutdown::parse(json).broker_epoch;
         assert_eq!(broker_epoch(r#"{"version":0,"brokerEpoch":9}"#), Some(BrokerEpoch(9)));
         assert_eq!(broker_epoch(r#"{ "brokerEpoch" : 17 , "version":0}"#), Some(BrokerEpoch(17)));
         assert_eq!(broker_epoch(""), None);
+        assert_eq!(broker_epoch(r#"{"version":0,"brokerEpoch":-1}"#), None);
+        assert_eq!(broker_epoch(r#"{"brokerEpoch":9,"recoveryPoints":"0\n2\nt 0 5\n#crc32c:00000000 0 0\n"}"#), None);
     }
 
     #[test]

@@ -35,7 +35,7 @@
 //! | Last entry of `.timeindex` | Its batch, and the end of the segment | The larger timestamp counts |
 //! | Name and length of a segment | Its batches, the next segment, the recovery point | The range is damaged |
 //! | `meta.properties` | The configuration and the metadata | No start, or the disk counts as new |
-//! | `.kafka_cleanshutdown` | The broker epoch in the metadata | The broker leaves the ISR |
+//! | `.kafka_cleanshutdown` | The broker epoch in the metadata, the ends of the logs | The replicas leave the ISR |
 //!
 //! Marker files are empty. The other entries of `.timeindex` affect only lookups by
 //! timestamp.

@@ -306,3 +306,27 @@ fn load_keeps_records_when_log_start_checkpoint_has_flipped_bit() {
         assert_eq!((status.log_start_offset, status.log_end_offset), (Offset(0), Offset(5)));
     });
 }
+
+#[test]
+fn load_reports_log_that_backup_has_replaced_with_its_checkpoints() {
+    run(|| async {
+        let mut fixture = Fixture::registered().await;
+        fixture.create_topic(1, 1);
+        let partition = fixture.await_leader(1).await;
+        append(&partition);
+        fixture.partitions().write_recovery_points(0).await;
+        let paths = fixture.disk.files().into_iter().filter(|path| path.contains("orders") || path.contains("point"));
+        let backup: Vec<_> = paths.map(|path| (fixture.disk.written(&path).unwrap(), path)).collect();
+        append(&partition);
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+
+        for path in fixture.disk.files().iter().filter(|path| path.starts_with("orders-0/")) {
+            fixture.disk.corrupt(path, FileCorruption::Remove);
+        }
+        for (bytes, path) in backup {
+            Disk::simulated(fixture.disk.clone()).write_atomically(&path, &bytes).await.unwrap();
+        }
+        assert_eq!(fixture.start().await, Some(BrokerEpoch(7)));
+        assert_eq!(fixture.corrupt_logs, [("orders".to_owned(), tp(1).partition)]);
+    });
+}
