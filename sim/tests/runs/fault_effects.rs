@@ -122,6 +122,7 @@ fn assert_omitted(RunOutcome { omitted_steps, .. }: &RunOutcome, expected: &[(u3
 fn abandoned_voter_removal_is_reported_and_withholds_faults_only_while_it_may_take_effect() {
     let lines = r#"
 duration = "40s"
+stress = true
 cluster.dynamic_quorum = true
 timeline = [
   { at = "1s", fault = "pause", node = "all", duration = "6s" },
