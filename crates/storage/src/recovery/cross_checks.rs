@@ -18,7 +18,8 @@ impl LogLoader {
         let Some(bytes) = read_if_present(&self.disk, &path)? else { return Ok(None) };
         let text = String::from_utf8_lossy(&bytes);
         // Kafka writes no checksum, and its cleaner removes the batches that show where an epoch starts.
-        let is_trusted = self.is_from_kafka && text.split_whitespace().nth(2).is_none_or(|epoch| epoch.len() < 10);
+        // It may also have served a log that gregor created.
+        let is_trusted = text.split_whitespace().nth(2).map_or(self.is_from_kafka, |epoch| epoch.len() < 10);
         let epochs = LeaderEpochs::parse(&text).ok().filter(|it| {
             runtime::mutated!("epoch-checkpoint-is-trusted", is_trusted, true) || it.encode().as_bytes() == bytes
         });

@@ -402,6 +402,22 @@ fn missing_first_segment_is_damage_unless_log_start_offset_has_passed_it() {
 }
 
 #[test]
+fn first_segment_that_kafka_has_deleted_from_log_of_gregor_is_no_damage() {
+    simulated(1, |disk, device| async move {
+        write_log(&disk).await;
+        let mut log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
+        log.set_log_start_offset(Offset(14)).expect("disk is healthy");
+        let lines: Vec<_> = log.epochs().iter().map(|it| format!("{} {}\n", it.leader_epoch, it.start_offset)).collect();
+        drop(log);
+        let (path, text) = (format!("{DIRECTORY}/leader-epoch-checkpoint"), format!("0\n{}\n{}", lines.len(), lines.concat()));
+        disk.write_atomically(&path, text.as_bytes()).await.expect("disk is healthy");
+        device.corrupt(&segments(&device)[0], FileCorruption::Remove);
+        let log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
+        assert_eq!((log.log_start_offset(), log.is_damaged()), (Offset(14), false));
+    });
+}
+
+#[test]
 fn synced_batch_below_truncation_is_not_cut() {
     simulated(1, |disk, device| async move {
         let recovery = RecoveryMode::Unclean { recovery_point: write_log(&disk).await.end() };
