@@ -404,7 +404,7 @@ impl Partition {
             end,
             epochs: newest.map(|entry| (entry.leader_epoch, entry.start_offset)).collect(),
             high_watermark: state.high_watermark(),
-            unconfirmed_from: log.unconfirmed_batch().map(|batch| batch.base_offset),
+            batches: Vec::new(),
         }
     }
 

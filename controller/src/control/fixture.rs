@@ -182,7 +182,13 @@ impl Fixture {
     ) -> ErrorCode {
         let last_epoch = (leader_epoch >= 0).then_some(LeaderEpoch(leader_epoch));
         let epochs = last_epoch.map(|epoch| (epoch, Offset(0))).into_iter().collect();
-        let extent = LogExtent { last_epoch, end: Offset(end), epochs, ..LogExtent::default() };
+        let extent = LogExtent {
+            last_epoch,
+            end: Offset(end),
+            epochs,
+            batches: vec![(Offset(0), None)],
+            ..LogExtent::default()
+        };
         self.report_extent(id, partition, extent)
     }
 

@@ -6,7 +6,7 @@
 
 use collections::SortedMap;
 use metadata::image::Image;
-use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, TopicPartition};
+use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicPartition};
 use protocol::internal::{ReplicaLogInfo, ReplicaLogInfoRequest};
 
 /// The time that brokers get to restart after a metadata restore, in milliseconds.
@@ -21,6 +21,22 @@ pub(super) struct PartitionReports {
     pub since: MonotonicMillis,
     /// The latest report of each replica, with the broker epoch that it was sent in.
     pub replicas: SortedMap<BrokerId, (BrokerEpoch, ReplicaLogInfo)>,
+}
+
+impl PartitionReports {
+    /// Returns the offsets at which the logs must be compared before an election. A leader epoch that ends two logs is
+    /// no flipped bit.
+    pub fn disputed_offsets(&self) -> Vec<Offset> {
+        let logs = || self.replicas.values().filter_map(|(_, info)| info.log.as_ref());
+        let doubtful = logs().filter(|log| logs().filter(|other| other.last_epoch == log.last_epoch).count() == 1);
+        doubtful.filter_map(|log| logs().find_map(|other| log.disputed_offset(other))).collect()
+    }
+
+    /// Returns whether a report has all disputed batches, or no log.
+    pub fn is_complete(&self, info: &ReplicaLogInfo) -> bool {
+        let has = |offset| info.log.as_ref().is_none_or(|log| log.batches.iter().any(|(at, _)| *at == offset));
+        self.disputed_offsets().into_iter().all(has)
+    }
 }
 
 /// Collects the log reports of all partitions in unclean recovery.

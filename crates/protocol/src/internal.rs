@@ -183,6 +183,8 @@ pub struct ReplicaLogInfo {
 pub struct ReplicaLogInfoResponse {
     /// The Kafka error code, or 0 if the controller accepted the report.
     pub error_code: i16,
+    /// The offsets whose batches the next report must have in [`LogExtent::batches`].
+    pub disputed: Vec<(TopicPartition, Vec<Offset>)>,
 }
 
 /// API key 20004, follower to leader: requests the idempotent producer state that precedes the follower's empty log.

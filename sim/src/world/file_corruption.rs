@@ -136,8 +136,11 @@ impl SimCluster {
                     Some(tp) => self.corrupt_log((id, tp), &disk, &files, choices),
                     None => files.iter().for_each(|file| self.corrupt_other(id, &disk, file, choices)),
                 }
+                has_changed =
+                    has_changed || files.iter().any(|file| disk.written(&file.path).as_ref() != Some(&file.bytes));
             }
         }
+        has_changed
     }
 
     /// Corrupts one file of a log: half of the time a segment, and else one with any other extension.

@@ -7,7 +7,8 @@
 //!
 //! Logs are ranked by their last leader epoch and their end offset, and damaged records count as present
 //! (`crates/protocol/src/internal/log_extent.rs`). If only one log ends in a leader epoch that never had a leader, that epoch
-//! is corrupt, and the log is ranked by its previous epoch. So is a log whose last epoch another one [refutes](LogExtent::refutes).
+//! is corrupt, and the log is ranked by its previous epoch. A flipped bit can also give an epoch that had one, so the
+//! runner-up is elected if it [refutes](LogExtent::refutes) the last epoch of the first log. That takes a second report.
 //!
 //! # Unclean leader election
 //!
@@ -56,11 +57,12 @@ pub(in crate::control) fn recover(
 ) -> ReplicaLogInfoResponse {
     let image = draft.image().clone();
     if let Err(code) = check_epoch(&image, request.broker_id, request.broker_epoch) {
-        return ReplicaLogInfoResponse { error_code: code.code() };
+        return ReplicaLogInfoResponse { error_code: code.code(), disputed: Vec::new() };
     }
-    let mut configs = SortedMap::new();
+    let (mut configs, mut disputed) = (SortedMap::new(), Vec::new());
     for tp in request.replicas.iter().map(|info| info.partition) {
         let Some(reports) = recoveries.get(&image, tp) else { continue };
+        disputed.extend(Some((tp, reports.disputed_offsets())).filter(|(_, offsets)| !offsets.is_empty()));
         let (topic, state) =
             image.topic(tp.topic_id).zip(image.partition(tp)).expect("a partition with reports exists");
         let config = *configs.entry(topic.id).or_insert_with(|| draft.election_config(&topic.name));
@@ -79,7 +81,7 @@ pub(in crate::control) fn recover(
     }
     super::restore::bump_past_log_epochs(draft, request);
     request.replicas.iter().for_each(|info| super::damaged::hand_over(draft, request.broker_id, info));
-    ReplicaLogInfoResponse { error_code: ErrorCode::None.code() }
+    ReplicaLogInfoResponse { error_code: ErrorCode::None.code(), disputed }
 }
 
 /// Elects the `leader` that unclean recovery has chosen.
@@ -109,8 +111,9 @@ fn choose_leader(
             let may_have = |replica| may_have_records(image, state, replica);
             let has_log =
                 |replica| reported(image, reports, replica).is_some_and(|it| it.log.is_some() && !it.is_placeholder);
-            let is_decided =
-                !is_known_complete && state.replicas.iter().copied().filter(|replica| may_have(*replica)).all(has_log);
+            let is_decided = !is_known_complete
+                && state.replicas.iter().copied().filter(|replica| may_have(*replica)).all(has_log)
+                && !is_any_unreported(image, state, reports, may_have);
             // Also wait for a broker that has registered again but is not yet active.
             let most_complete = is_decided.then(|| most_complete(image, state, reports, may_have)).flatten();
             most_complete.filter(|most_complete| is_electable(image, state, *most_complete))
@@ -156,7 +159,7 @@ pub(super) fn choose_now(
     }
 }
 
-/// Returns whether a replica that matches the filter has not reported.
+/// Returns whether a replica that matches the filter has not reported, or not its disputed batches.
 #[instrumentation::mutate]
 fn is_any_unreported(
     image: &Image,
@@ -164,7 +167,8 @@ fn is_any_unreported(
     reports: &PartitionReports,
     filter: impl Fn(BrokerId) -> bool,
 ) -> bool {
-    state.replicas.iter().any(|replica| filter(*replica) && reported(image, reports, *replica).is_none())
+    let has_reported = |replica| reported(image, reports, replica).is_some_and(|info| reports.is_complete(info));
+    state.replicas.iter().any(|replica| filter(*replica) && !has_reported(*replica))
 }
 
 /// Returns whether a replica may still have records: its broker is registered, and has not given up the log
@@ -205,32 +209,36 @@ fn most_complete(
     // restore.
     let is_ahead = |extent: &LogExtent| extent.last_epoch >= Some(state.leader_epoch);
     let is_confirmed = reported.clone().filter(|(_, extent, _)| is_ahead(extent)).count() > 1;
-    let corrected: Vec<_> = reported
-        .clone()
+    let mut corrected: Vec<_> = reported
         .map(|(replica, extent, is_corrupt)| {
-            let is_epoch_corrupt = is_ahead(extent) && !is_confirmed
-                || reported.clone().any(|(_, other, _)| other.refutes(extent, state.unclean_epoch));
-            let mut epochs = extent.epochs.iter().map(|(epoch, _)| *epoch);
-            let previous = epochs.rfind(|epoch| *epoch < state.leader_epoch && Some(*epoch) < extent.last_epoch);
-            let last_epoch = if is_epoch_corrupt { previous } else { extent.last_epoch };
+            let is_epoch_corrupt = is_ahead(extent) && !is_confirmed;
+            let last_led = extent.epochs.iter().map(|(epoch, _)| *epoch).rfind(|epoch| *epoch < state.leader_epoch);
+            let last_epoch = if is_epoch_corrupt { last_led } else { extent.last_epoch };
             let rank = (!is_epoch_corrupt, !is_corrupt, state.last_known_elr.contains(&replica));
             (replica, LogExtent { last_epoch, ..extent.clone() }, rank)
         })
         .collect();
-    let most_complete = corrected.iter().reduce(|best, next| {
-        let comes_first = !best.1.is_more_complete_than(&next.1) && next.2 > best.2;
-        let is_better = next.1.is_more_complete_than(&best.1) || comes_first;
-        if runtime::mutated!(
-            "replaced-disk-is-trusted",
-            is_better,
-            best.1.end != Offset::ZERO && (next.1.end == Offset::ZERO || is_better)
-        ) {
-            next
-        } else {
-            best
-        }
-    });
-    let most_complete = most_complete.map(|(replica, ..)| *replica);
+    // Emptied logs make this no total order, so it is not for sorting.
+    let take_best = || {
+        let at = (0..corrected.len()).reduce(|best_at, next_at| {
+            let (best, next) = (&corrected[best_at], &corrected[next_at]);
+            let comes_first = !best.1.is_more_complete_than(&next.1) && next.2 > best.2;
+            let is_better = next.1.is_more_complete_than(&best.1) || comes_first;
+            let is_better = runtime::mutated!(
+                "replaced-disk-is-trusted",
+                is_better,
+                best.1.end != Offset::ZERO && (next.1.end == Offset::ZERO || is_better)
+            );
+            if is_better { next_at } else { best_at }
+        })?;
+        Some(corrected.remove(at))
+    };
+    let ranked: Vec<_> = std::iter::from_fn(take_best).collect();
+    let winner = ranked
+        .iter()
+        .rev()
+        .reduce(|lower, higher| if lower.1.refutes(&higher.1, state.unclean_epoch) { lower } else { higher });
+    let most_complete = winner.map(|(replica, ..)| *replica);
     runtime::mutated!(
         "last-leader-leads",
         most_complete,
@@ -311,23 +319,25 @@ mod tests {
     }
 
     #[test]
-    fn recovery_distrusts_unconfirmed_leader_epoch_that_starts_among_committed_records() {
-        // The end and the high watermark of log 1, the unconfirmed batch of log 3, and the leader.
-        let cases = [(100, 10, Some(9), 1), (10, 10, Some(9), 1), (100, 9, Some(9), 3), (100, 10, None, 3)];
-        for (end, high_watermark, unconfirmed_from, elected) in cases {
+    fn recovery_compares_only_batch_of_last_leader_epoch_with_longer_log() {
+        for (crc, elected) in [(7, 1), (8, 3)] {
             let mut fixture = crashed(&[], &[1, 2, 3]);
-            leaders_after(&mut fixture, &[(2, (0, 5))]);
             let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
             let epochs = [(LeaderEpoch(0), Offset(0)), (LeaderEpoch(1), Offset(9))];
-            let log = |last: usize, end| LogExtent {
-                last_epoch: Some(epochs[last].0),
-                end: Offset(end),
-                epochs: epochs[..=last].to_vec(),
-                ..LogExtent::default()
-            };
-            fixture.report_extent(1, tp, LogExtent { high_watermark: Offset(high_watermark), ..log(0, end) });
-            fixture.report_extent(3, tp, LogExtent { unconfirmed_from: unconfirmed_from.map(Offset), ..log(1, 10) });
-            assert_eq!(leader(&fixture), Some(elected), "{end} {high_watermark} {unconfirmed_from:?}");
+            for has_batches in [false, true] {
+                for (id, last, end, crc) in [(1, 0, 100, Some(7)), (2, 0, 5, None), (3, 1, 10, Some(crc))] {
+                    assert_eq!(leader(&fixture), None);
+                    let log = LogExtent {
+                        last_epoch: Some(epochs[last].0),
+                        end: Offset(end),
+                        epochs: epochs[..=last].to_vec(),
+                        high_watermark: Offset::ZERO,
+                        batches: Vec::from_iter(has_batches.then_some((Offset(9), crc.map(|crc| (Offset(10), crc))))),
+                    };
+                    fixture.report_extent(id, tp, log);
+                }
+            }
+            assert_eq!(leader(&fixture), Some(elected));
         }
     }
 

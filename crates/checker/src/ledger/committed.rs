@@ -1,6 +1,6 @@
 //! Pure. The committed log of each partition.
 
-use super::{Batches, Ledger, PartitionTransactions};
+use super::{Batch, Batches, Ledger, PartitionTransactions};
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::BatchKind;
@@ -52,6 +52,9 @@ impl Ledger {
         if latest.is_none_or(|(_, epoch)| epoch <= leader.1) {
             *latest = Some(leader);
             let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
+            if state == Some(LeaderRecoveryState::Recovering) {
+                self.adopt_first_attempt(leader.0, tp);
+            }
             if self.is_exposed(tp) {
                 self.accept_loss(leader.0, tp, Offset(i64::MAX));
             } else if state == Some(LeaderRecoveryState::Recovering) {
@@ -63,6 +66,22 @@ impl Ledger {
         // It may have committed records of its own, which an earlier election had discarded.
         if self.has_loss(tp) {
             self.commit(leader, tp, high_watermark);
+        }
+    }
+
+    /// Gives the last committed batch the leader's epoch for it, if it is the only one of its own epoch and otherwise the
+    /// same. Unclean recovery cannot tell such a retry from a flipped epoch (`LogExtent::refutes`).
+    fn adopt_first_attempt(&mut self, leader: BrokerId, tp: TopicPartition) {
+        let Some((&last, before)) = self.committed.get(&tp).and_then(|it| it.log.all().split_last()) else { return };
+        let Some(&held) = self.replica(leader, tp).and_then(|own| own.log.at(last.base_offset)) else { return };
+        let is_earlier = |batch: &Batch| batch.leader_epoch < last.leader_epoch;
+        if is_earlier(&held)
+            && before.last().is_none_or(is_earlier)
+            && last == (Batch { leader_epoch: last.leader_epoch, ..held })
+        {
+            let committed = &mut self.committed.entry(tp).or_default().log;
+            committed.truncate(last.base_offset);
+            committed.push(held);
         }
     }
 

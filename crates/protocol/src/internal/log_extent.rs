@@ -18,16 +18,29 @@ pub struct LogExtent {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The replica's high watermark, which after a crash is the checkpointed one.
     pub high_watermark: Offset,
-    /// The base offset of the last batch, if only that batch shows `last_epoch`, which its CRC does not cover.
-    pub unconfirmed_from: Option<Offset>,
+    /// For each [disputed offset](Self::disputed_offset) that the controller has asked for, the offset after the batch
+    /// that starts there and its CRC, or `None` if the log has no such intact batch.
+    pub batches: Vec<(Offset, Option<(Offset, u32)>)>,
 }
 
 impl LogExtent {
-    /// Returns whether this log shows that the last leader epoch of `other` is corrupt: it starts among the committed
-    /// records of an earlier one. Only an unclean election allows that, and `unclean_epoch` is that of the last one.
+    /// Returns where the last leader epoch starts, if only that epoch ranks this log above `other`. No CRC covers it, so
+    /// the batch there must be compared.
+    pub fn disputed_offset(&self, other: &Self) -> Option<Offset> {
+        let last = self.epochs.iter().find(|(epoch, _)| Some(*epoch) == self.last_epoch)?;
+        (other.last_epoch? < last.0 && other.end >= self.end && !other.epochs.contains(last)).then_some(last.1)
+    }
+
+    /// Returns whether electing this log instead of `other` loses nothing, although `other` ends in a later leader epoch.
+    /// That epoch has one batch, and this log has the same one or has committed its offset. Only an unclean election can
+    /// replace committed records, and `unclean_epoch` is that of the last one.
     pub fn refutes(&self, other: &Self, unclean_epoch: Option<LeaderEpoch>) -> bool {
-        let is_earlier = self.last_epoch.is_some() && (unclean_epoch..other.last_epoch).contains(&self.last_epoch);
-        is_earlier && other.unconfirmed_from.is_some_and(|start| start < self.high_watermark)
+        let Some(start) = other.disputed_offset(self) else { return false };
+        let batch = |log: &Self| log.batches.iter().find(|(at, _)| *at == start)?.1;
+        let epoch_before = |log: &Self| log.epochs.iter().rfind(|(_, at)| *at < start).map(|(epoch, _)| *epoch);
+        let is_same = batch(self) == batch(other) && epoch_before(self) == epoch_before(other);
+        let is_committed = start < self.high_watermark && unclean_epoch <= self.last_epoch;
+        batch(other).is_some_and(|(end, _)| end == other.end) && (is_same || is_committed)
     }
 
     /// Returns whether this log has more committed records than `other`.
@@ -57,9 +70,25 @@ mod tests {
         }
     }
 
+    fn with_batch(log: LogExtent, crc: u32) -> LogExtent {
+        LogExtent { batches: vec![(Offset(9), Some((Offset(10), crc)))], ..log }
+    }
+
+    #[test]
+    fn same_batch_refutes_leader_epoch_only_if_no_record_is_lost() {
+        let refutes = |epochs: &[(i32, i64)], crc, doubtful_end| {
+            with_batch(log(epochs, 100), crc)
+                .refutes(&with_batch(log(&[(0, 0), (2, 5), (4, 9)], doubtful_end), 7), None)
+        };
+        assert!(refutes(&[(0, 0), (2, 5)], 7, 10) && refutes(&[(0, 0), (2, 5), (3, 9)], 7, 10));
+        assert!(!refutes(&[(0, 0), (2, 5)], 8, 10), "the batches differ");
+        assert!(!refutes(&[(0, 0), (2, 5)], 7, 11), "the epoch has a second batch");
+        assert!(!refutes(&[(0, 0)], 7, 10), "the logs diverge before the batch");
+    }
+
     #[test]
     fn committed_records_refute_only_later_leader_epoch_without_unclean_election() {
-        let doubtful = LogExtent { unconfirmed_from: Some(Offset(9)), ..log(&[(2, 0), (3, 9)], 10) };
+        let doubtful = with_batch(log(&[(2, 0), (3, 9)], 10), 7);
         let refutes = |epochs: &[(i32, i64)], unclean_epoch: Option<i32>| {
             let witness = LogExtent { high_watermark: Offset(10), ..log(epochs, 10) };
             witness.refutes(&doubtful, unclean_epoch.map(LeaderEpoch))

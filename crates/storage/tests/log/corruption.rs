@@ -407,9 +407,11 @@ fn first_segment_that_kafka_has_deleted_from_log_of_gregor_is_no_damage() {
         write_log(&disk).await;
         let mut log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
         log.set_log_start_offset(Offset(14)).expect("disk is healthy");
-        let lines: Vec<_> = log.epochs().iter().map(|it| format!("{} {}\n", it.leader_epoch, it.start_offset)).collect();
+        let lines: Vec<_> =
+            log.epochs().iter().map(|it| format!("{} {}\n", it.leader_epoch, it.start_offset)).collect();
         drop(log);
-        let (path, text) = (format!("{DIRECTORY}/leader-epoch-checkpoint"), format!("0\n{}\n{}", lines.len(), lines.concat()));
+        let (path, text) =
+            (format!("{DIRECTORY}/leader-epoch-checkpoint"), format!("0\n{}\n{}", lines.len(), lines.concat()));
         disk.write_atomically(&path, text.as_bytes()).await.expect("disk is healthy");
         device.corrupt(&segments(&device)[0], FileCorruption::Remove);
         let log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");

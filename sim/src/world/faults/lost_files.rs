@@ -13,5 +13,8 @@ fn begin(cluster: &mut SimCluster, target: FaultTarget<'_>) -> BeginResult {
     cluster.crash_within_budget(node, false)?;
     let affected = cluster.lose_files(node, target.magnitude());
     let description = format!("kill {node}, and corrupt {affected} of its indexes, snapshots and checkpoints");
-    Ok(Fault::on_node(node, description).healed_by(move |cluster| cluster.start(node)))
+    Ok(Fault::on_node(node, description).ended_by(move |cluster| {
+        cluster.start(node);
+        if affected == 0 { EndResult::Incomplete("`pick` selected no file") } else { EndResult::Done }
+    }))
 }
