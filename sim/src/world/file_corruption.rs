@@ -125,8 +125,9 @@ impl SimCluster {
     }
 
     /// Flips one bit in each of some files of a stopped node, as far as the fault budget allows. `pick` selects them.
-    pub fn corrupt_files(&mut self, id: i32, pick: u64) {
-        let choices = &mut Choices(pick);
+    /// Returns whether any file has changed.
+    pub fn corrupt_files(&mut self, id: i32, pick: u64) -> bool {
+        let (choices, mut has_changed) = (&mut Choices(pick), false);
         let host = &self.hosts[&id];
         let metadata_disk =
             Some(&host.metadata_disk).filter(|_| host.is_controller && !self.stand_ins.contains_key(&id));

@@ -1,7 +1,7 @@
 //! Process crash after which some auxiliary files are missing, truncated or corrupt: indexes, producer snapshots and
 //! checkpoints. They can be rebuilt from the logs and hold no acknowledged data.
 
-use super::{BeginResult, Fault, FaultKind, FaultTarget};
+use super::{BeginResult, EndResult, Fault, FaultKind, FaultTarget};
 use crate::world::SimCluster;
 
 /// The `lost-files` fault. `pick` selects the affected files.

@@ -82,8 +82,7 @@ pub const CORRUPT_FILES: FaultKind = FaultKind {
     begin: |cluster, target| {
         let pick = target.magnitude();
         let corrupt = move |cluster: &mut SimCluster, id| {
-            cluster.corrupt_files(id, pick);
-            Ok(())
+            cluster.corrupt_files(id, pick).then_some(()).ok_or("`pick` selected no file")
         };
         Maintenance { is_killed: pick % 2 == 1, ..Maintenance::new(target.node, corrupt) }.begin(cluster)
     },
