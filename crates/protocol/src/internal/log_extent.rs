@@ -32,14 +32,14 @@ impl LogExtent {
     }
 
     /// Returns whether electing this log instead of `other` loses nothing, although `other` ends in a later leader epoch.
-    /// That epoch has one batch, and this log has the same one or has committed its offset. Only an unclean election can
-    /// replace committed records, and `unclean_epoch` is that of the last one.
+    /// That epoch has one batch, and this log has the same one or has committed its offset. The high watermark proves that only
+    /// without an `unclean_epoch`: an unclean election reuses offsets, and a checkpoint may be from before it.
     pub fn refutes(&self, other: &Self, unclean_epoch: Option<LeaderEpoch>) -> bool {
         let Some(start) = other.disputed_offset(self) else { return false };
         let batch = |log: &Self| log.batches.iter().find(|(at, _)| *at == start)?.1;
         let epoch_before = |log: &Self| log.epochs.iter().rfind(|(_, at)| *at < start).map(|(epoch, _)| *epoch);
         let is_same = batch(self) == batch(other) && epoch_before(self) == epoch_before(other);
-        let is_committed = start < self.high_watermark && unclean_epoch <= self.last_epoch;
+        let is_committed = start < self.high_watermark && unclean_epoch.is_none();
         batch(other).is_some_and(|(end, _)| end == other.end) && (is_same || is_committed)
     }
 
@@ -93,7 +93,7 @@ mod tests {
             let witness = LogExtent { high_watermark: Offset(10), ..log(epochs, 10) };
             witness.refutes(&doubtful, unclean_epoch.map(LeaderEpoch))
         };
-        assert_eq!([None, Some(2), Some(3)].map(|unclean| refutes(&[(2, 0)], unclean)), [true, true, false]);
+        assert_eq!([None, Some(2), Some(3)].map(|unclean| refutes(&[(2, 0)], unclean)), [true, false, false]);
         assert!(!refutes(&[(2, 0), (3, 9)], None) && !refutes(&[], None));
     }
 
