@@ -21,6 +21,8 @@ pub struct CommittedLog {
     /// The time of the latest unclean election, in nanoseconds, and the highest high watermark of any leader since
     /// then.
     since_unclean: Option<(u64, Offset)>,
+    /// The committed batches that unclean recovery has replaced with their first attempts.
+    pub(super) replaced_retries: Vec<Batch>,
 }
 
 impl CommittedLog {
@@ -52,9 +54,6 @@ impl Ledger {
         if latest.is_none_or(|(_, epoch)| epoch <= leader.1) {
             *latest = Some(leader);
             let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
-            if state == Some(LeaderRecoveryState::Recovering) {
-                self.adopt_first_attempt(leader.0, tp);
-            }
             if self.is_exposed(tp) {
                 self.accept_loss(leader.0, tp, Offset(i64::MAX));
             } else if state == Some(LeaderRecoveryState::Recovering) {
@@ -71,7 +70,7 @@ impl Ledger {
 
     /// Gives the last committed batch the leader's epoch for it, if it is the only one of its own epoch and otherwise the
     /// same. Unclean recovery cannot tell such a retry from a flipped epoch (`LogExtent::refutes`).
-    fn adopt_first_attempt(&mut self, leader: BrokerId, tp: TopicPartition) {
+    pub(super) fn adopt_first_attempt(&mut self, leader: BrokerId, tp: TopicPartition) {
         let Some((&last, before)) = self.committed.get(&tp).and_then(|it| it.log.all().split_last()) else { return };
         let Some(&held) = self.replica(leader, tp).and_then(|own| own.log.at(last.base_offset)) else { return };
         let is_earlier = |batch: &Batch| batch.leader_epoch < last.leader_epoch;
@@ -79,9 +78,10 @@ impl Ledger {
             && before.last().is_none_or(is_earlier)
             && last == (Batch { leader_epoch: last.leader_epoch, ..held })
         {
-            let committed = &mut self.committed.entry(tp).or_default().log;
-            committed.truncate(last.base_offset);
-            committed.push(held);
+            let committed = self.committed.entry(tp).or_default();
+            committed.log.truncate(last.base_offset);
+            committed.log.push(held);
+            committed.replaced_retries.push(last);
         }
     }
 
