@@ -443,7 +443,7 @@ impl SubscriptionState {
         let requested = position.leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN);
         let is_valid = end.is_some_and(|(leader_epoch, offset)| leader_epoch >= requested && offset >= position.offset);
         if !is_valid {
-            return self.fail(tp, PositionError::Truncated { position, diverges_at: end });
+            return self.fail(tp, truncated(position, end));
         }
         match (out_of_range, reset) {
             (false, _) => {
@@ -461,7 +461,7 @@ impl SubscriptionState {
             return;
         }
         let Some(position) = self.position(tp) else { return };
-        self.fail(tp, PositionError::Truncated { position, diverges_at: Some(at) });
+        self.fail(tp, truncated(position, Some(at)));
     }
 
     /// Handles an error code, or a missing response (`None`). The request is retried after `backoff_ms`, or as soon as
@@ -559,6 +559,11 @@ fn is_fatal(code: ErrorCode) -> bool {
             | ErrorCode::UnsupportedCompressionType
             | ErrorCode::InvalidRequest
     )
+}
+
+/// An earlier epoch can `end` after the position. An application that continued there would skip records.
+fn truncated(position: FetchPosition, end: Option<(LeaderEpoch, Offset)>) -> PositionError {
+    PositionError::Truncated { position, diverges_at: end.map(|(epoch, offset)| (epoch, offset.min(position.offset))) }
 }
 
 #[cfg(test)]

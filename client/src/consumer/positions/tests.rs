@@ -121,7 +121,7 @@ fn position_is_validated_after_leader_change() {
 fn truncation_is_reported_once_and_stops_fetching_until_seek() {
     for (end, diverges_at) in [
         (Some((LeaderEpoch(4), Offset(7))), Some((LeaderEpoch(4), Offset(7)))),
-        (Some((LeaderEpoch(2), Offset(50))), Some((LeaderEpoch(2), Offset(50)))),
+        (Some((LeaderEpoch(2), Offset(50))), Some((LeaderEpoch(2), Offset(10)))),
         (None, None),
     ] {
         let mut fixture = consuming();
