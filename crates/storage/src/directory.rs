@@ -129,7 +129,7 @@ impl CleanShutdown {
     fn parse(json: &str) -> Self {
         let value = |key| Some(json.split_once(key)?.1.trim_start().strip_prefix(':')?.trim_start());
         let epoch = value("\"brokerEpoch\"").and_then(|rest| rest.split([',', '}']).next()?.trim().parse().ok());
-        let points = value("\"recoveryPoints\"").and_then(|rest| rest.split('"').nth(1));
+        let points = value("\"recoveryPoints\"").and_then(|rest| rest.split('"').nth(1)).filter(|it| !it.is_empty());
         match points.map(|text| Checkpoint::parse(&text.replace("\\n", "\n"))).transpose() {
             Ok(recovery_points) => Self { broker_epoch: epoch.filter(|it| *it >= 0).map(BrokerEpoch), recovery_points },
             Err(_) => Self::default(),
@@ -427,6 +427,7 @@ mod tests {
         assert_eq!(broker_epoch(r#"{"version":0,"brokerEpoch":9}"#), Some(BrokerEpoch(9)));
         assert_eq!(broker_epoch(r#"{ "brokerEpoch" : 17 , "version":0}"#), Some(BrokerEpoch(17)));
         assert_eq!(broker_epoch(""), None);
+        assert_eq!(CleanShutdown::parse(r#"{"brokerEpoch":9,"recoveryPoints":""#).recovery_points, None);
         assert_eq!(broker_epoch(r#"{"version":0,"brokerEpoch":-1}"#), None);
         assert_eq!(broker_epoch(r#"{"brokerEpoch":9,"recoveryPoints":"0\n2\nt 0 5\n#crc32c:00000000 0 0\n"}"#), None);
     }
