@@ -330,3 +330,15 @@ fn load_reports_log_that_backup_has_replaced_with_its_checkpoints() {
         assert_eq!(fixture.corrupt_logs, [("orders".to_owned(), tp(1).partition)]);
     });
 }
+
+#[test]
+fn read_for_copy_at_log_end_is_out_of_range_and_no_damage() {
+    run(|| async {
+        let mut fixture = Fixture::registered().await;
+        fixture.create_topic(1, 1);
+        let partition = fixture.await_leader(1).await;
+        append(&partition);
+        assert_eq!(partition.read_for_copy(Offset(1)..Offset(2)).await.err(), Some(ErrorCode::OffsetOutOfRange));
+        assert!(!partition.is_damaged());
+    });
+}

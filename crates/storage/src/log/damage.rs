@@ -225,10 +225,15 @@ impl Log {
     /// shows that compaction has removed them. [`LogSlice::check`] verifies the batches even if they are recent.
     ///
     /// # Errors
-    /// As [`Self::read`].
+    /// As [`Self::read`]. The log end offset is out of range too.
     pub fn read_for_copy(&self, offsets: Range<Offset>, max_bytes: usize) -> Result<Option<LogSlice>, ReadError> {
         let found = self.read_slice(offsets.clone(), max_bytes, true, |_, _| false)?;
         match found.slice.is_empty() {
+            true if offsets.start == self.log_end_offset() => Err(ReadError::OutOfRange {
+                offset: offsets.start,
+                log_start_offset: self.log_start_offset,
+                log_end_offset: offsets.start,
+            }),
             true => Ok(self.read_first(offsets)?),
             false => Ok(Some(found)),
         }
