@@ -79,8 +79,9 @@ fn waiting_request_evicts_only_stalled_holders_and_only_as_many_as_needed() {
         let budget = budget();
         let mut shares = [60, 60, 60, 80].map(|mib| holding(&budget, mib * MIB, WaitingFor::Node));
         time::sleep(PEER_STALL + Duration::from_millis(20)).await;
-        age(&mut shares[0], PEER_STALL + Duration::from_millis(1), WaitingFor::Peer);
+        // In this order, a delay between the two cannot change which is older.
         age(&mut shares[1], PEER_STALL + Duration::from_millis(15), WaitingFor::Peer);
+        age(&mut shares[0], PEER_STALL + Duration::from_millis(1), WaitingFor::Peer);
         budget.make_room(demand(MIB), u64::MAX).await;
         assert_eq!(shares.each_ref().map(is_evicted), [false, true, false, false]);
         assert_eq!(shares[1].set(active(MIB), WaitingFor::Peer), Err(Evicted));
