@@ -313,7 +313,13 @@ mod tests {
         fixture.report_extent(
             2,
             tp,
-            LogExtent { last_epoch: Some(LeaderEpoch(18)), end: Offset(101), epochs, ..LogExtent::default() },
+            LogExtent {
+                last_epoch: Some(LeaderEpoch(18)),
+                end: Offset(101),
+                epochs,
+                batches: vec![(Offset(0), None)],
+                ..LogExtent::default()
+            },
         );
         assert_eq!(leader(&fixture), Some(2));
     }

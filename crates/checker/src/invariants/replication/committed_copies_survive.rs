@@ -65,12 +65,15 @@ fn has_batch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batc
     held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch) && !is_corrupt
 }
 
-/// Returns whether a replica recovered a batch with intact records but a corrupt leader epoch, which the CRC does not
-/// cover. A follower that truncates there fetches the same records again.
-fn has_under_corrupt_epoch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
+/// Returns whether a replica has the records of a batch under a corrupt leader epoch, which the CRC does not cover, or
+/// as the first attempt of that retry. A follower that truncates there fetches the same records again.
+fn has_under_other_epoch(ledger: &Ledger, broker: BrokerId, tp: TopicPartition, batch: &Batch) -> bool {
     let held = ledger.replica(broker, tp).and_then(|replica| replica.log.at(batch.base_offset));
-    held.is_some_and(|held| held.crc == batch.crc && held.leader_epoch != batch.leader_epoch)
-        && ledger.is_corrupt_at(broker, tp, batch.base_offset)
+    held.is_some_and(|held| {
+        held.crc == batch.crc
+            && (held.leader_epoch < batch.leader_epoch
+                || held.leader_epoch > batch.leader_epoch && ledger.is_corrupt_at(broker, tp, batch.base_offset))
+    })
 }
 
 /// Returns the committed batches that a replica has at or after `from`, excluding those removed by deletion or
@@ -115,7 +118,7 @@ impl CommittedCopiesSurvive {
             !current_leader
                 .into_iter()
                 .chain([leader])
-                .any(|id| has_batch(ledger, id, tp, batch) || has_under_corrupt_epoch(ledger, id, tp, batch))
+                .any(|id| has_batch(ledger, id, tp, batch) || has_under_other_epoch(ledger, id, tp, batch))
         };
         let deleted = self.deleted(ledger, tp);
         let lost = committed_batches(ledger, (broker, tp), deleted, from).find(is_missing);
