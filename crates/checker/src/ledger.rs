@@ -511,11 +511,15 @@ impl Ledger {
             let last = self.last_leader.insert(tp, leader);
             *self.leader_changes.entry(tp.topic_id).or_default() += u64::from(last.is_some_and(|last| last != leader));
         }
+        // An election can make a replica the only member of the ISR without any leader having compared their logs.
+        let is_only_elected = isr.len() == 1 && !self.has_leader_started(tp);
         for member in isr.into_iter().filter(|member| self.is_current(*member)).collect::<Vec<_>>() {
             let replica = self.replica_mut(member, tp);
             (replica.unclean, replica.lost_data) = (false, false);
             self.clear_repaired_corruption(member, tp);
-            self.replica_rejoined(member, tp);
+            if !is_only_elected {
+                self.replica_rejoined(member, tp);
+            }
         }
         self.end_exposure_if_repaired(tp);
     }

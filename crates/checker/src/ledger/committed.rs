@@ -53,6 +53,7 @@ impl Ledger {
         let latest = &mut self.committed.entry(tp).or_default().leader;
         if latest.is_none_or(|(_, epoch)| epoch <= leader.1) {
             *latest = Some(leader);
+            self.replica_rejoined(leader.0, tp);
             let state = self.image.partition(tp).map(|state| state.leader_recovery_state);
             if self.is_exposed(tp) {
                 self.accept_loss(leader.0, tp, Offset(i64::MAX));

@@ -12,7 +12,7 @@ use history::outcomes::{Fates, Measurements, OutcomeName};
 pub enum Exemption {
     /// The faults destroyed the record at this offset, or the one at which the consumer was.
     LostRecord,
-    /// The replica may still have records that its partition has lost, and has not rejoined the ISR since.
+    /// The replica may still have records that its partition has lost, and has not caught up or led since.
     SupersededReplica,
     /// The faults destroyed a record of the group.
     LostGroupState,

@@ -5,7 +5,7 @@
 //! replaced leader that goes on committing by itself adds to the loss. Exemptions extend to the records of these
 //! batches, and to the groups and transactional ids that have a record in them.
 
-use super::{Batch, BatchContents, Exemption, Ledger, PartitionTransactions};
+use super::{Batch, BatchContents, Exemption, Ledger, PartitionTransaction, PartitionTransactions};
 use crate::event::RecordTag;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, Sequence, TopicPartition};
@@ -91,7 +91,7 @@ impl Ledger {
         first
     }
 
-    /// Records that a replica is in the ISR, so that it has only the batches that remain.
+    /// Records that a replica has only the batches that remain: a leader has it in its ISR, or it has started to lead.
     pub(super) fn replica_rejoined(&mut self, broker: BrokerId, tp: TopicPartition) {
         if let Some(loss) = self.losses.get_mut(&tp) {
             loss.superseded.remove(&broker);
@@ -185,6 +185,17 @@ impl Ledger {
             && self.exempt(Exemption::ForgottenProducer)
     }
 
+    /// Returns whether an open transaction once had a marker above `offset`, which is now lost.
+    pub fn has_lost_marker_above(&self, tp: TopicPartition, open: &PartitionTransaction, offset: Offset) -> bool {
+        self.lost_batches().any(|(of, lost)| {
+            of == tp
+                && lost.marker().is_some()
+                && lost.producer_id == open.producer().id
+                && lost.leader_epoch >= open.batches[0].leader_epoch
+                && lost.base_offset > offset
+        })
+    }
+
     /// Returns whether the record at this offset was aborted by a marker that is now lost, and counts the exemption.
     pub fn excuses_abort(&self, tp: TopicPartition, offset: Offset) -> bool {
         let transaction = self.committed.get(&tp).and_then(|it| it.transactions.of(it.log.containing(offset)?));
@@ -269,8 +280,9 @@ mod tests {
     use super::*;
     use crate::{
         event::{Budget, ClusterEvent},
-        invariants::fixture::{Fixture, in_sync, orders, tag},
+        invariants::fixture::{Fixture, elected, in_sync, orders, tag},
     };
+    use metadata::record::LeaderRecoveryState;
     use storage::event::AppendOrigin;
 
     /// Broker 1 commits three records, of which broker 2 has the first, and then broker 2 leads.
@@ -315,9 +327,12 @@ mod tests {
     }
 
     #[test]
-    fn replica_is_superseded_until_it_rejoins_isr() {
+    fn replica_is_superseded_until_it_rejoins_isr_or_starts_to_lead() {
         let superseded = |fixture: Fixture| [1, 2, 3].map(|id| fixture.ledger.is_superseded(BrokerId(id), orders()));
         assert_eq!(superseded(failover(true)), [true, false, true]);
         assert_eq!(superseded(failover(true).record(in_sync(&[2, 3]))), [true, false, false]);
+        let chosen = || failover(true).record(elected(1, Some(LeaderRecoveryState::Recovering)));
+        assert_eq!(superseded(chosen()), [true, false, true]);
+        assert_eq!(superseded(chosen().lead(1, 2, 3)), [false, false, true]);
     }
 }

@@ -16,7 +16,7 @@
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, RunEnd};
-use crate::ledger::Exemption;
+use crate::ledger::{Exemption, PartitionTransaction};
 use broker_event::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::Record;
@@ -162,10 +162,16 @@ impl Check for GroupsSkipNothing {
 }
 
 /// Returns whether an open transaction starts at `offset`, and has lost the marker or the state that would end it.
-/// It may start earlier if records in between were lost, because the group counts as having read their offsets.
+/// It may start earlier if records in between were lost, because the group counts as having read their offsets, or
+/// if the group read into it before its marker was lost, which moved the last stable offset back.
 fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
-    let holds_back = |first: Offset| first == offset || (first.0..offset.0).any(|at| ledger.is_lost(tp, Offset(at)));
-    let mut open = ledger.open_transactions().filter(|(of, open)| *of == tp && holds_back(open.first_offset()));
+    let holds_back = |open: &PartitionTransaction| {
+        let first = open.first_offset();
+        first == offset
+            || (first.0..offset.0).any(|at| ledger.is_lost(tp, Offset(at)))
+            || (first < offset && ledger.has_lost_marker_above(tp, open, offset))
+    };
+    let mut open = ledger.open_transactions().filter(|(of, open)| *of == tp && holds_back(open));
     open.any(|(_, open)| ledger.has_producer_lost_state(open.producer().id))
 }
 
@@ -245,6 +251,18 @@ mod tests {
         let lost = ended.truncate(1, 2, 1).elect_uncleanly(1, 1, 1).ledger;
         assert!(is_hanging_at(&lost, orders(), Offset(0)));
         assert!(!is_hanging_at(&lost, orders(), Offset(1)) && !is_hanging_at(&open().ledger, orders(), Offset(0)));
+    }
+
+    #[test]
+    fn group_may_stop_inside_transaction_only_if_it_had_ended() {
+        let open = || started().data(producer(2, 0)).data(producer(1, 0)).data(producer(1, 0));
+        let hangs_without_last_batch = |fixture: Fixture| {
+            let ledger = fixture.truncate(1, 4, 3).elect_uncleanly(1, 1, 3).ledger;
+            [0, 1, 2].map(|offset| is_hanging_at(&ledger, orders(), Offset(offset)))
+        };
+        let ended = open().marker(producer(1, 0), TransactionResult::Commit);
+        assert_eq!(hangs_without_last_batch(ended), [false, true, true]);
+        assert_eq!(hangs_without_last_batch(open().data(producer(1, 0))), [false, true, false]);
     }
 
     #[test]
