@@ -24,6 +24,9 @@ pub(super) struct ShareMembership {
     topics: SortedSet<Arc<str>>,
     /// Whether the next heartbeat has the subscription, which also makes the coordinator repeat the assignment.
     sends_topics: bool,
+    /// Whether a request got no response. Such a heartbeat may arrive at any time, and restore an old subscription or
+    /// take the response with a new assignment, so all later ones have the subscription.
+    has_unanswered: bool,
     /// The member epoch, or `None` while the coordinator cannot know the member.
     member_epoch: Option<i32>,
     assignment: SortedSet<TopicPartition>,
@@ -46,6 +49,7 @@ impl ShareMembership {
             backoff: options.consumer.retry_backoff,
             topics: SortedSet::new(),
             sends_topics: true,
+            has_unanswered: false,
             member_epoch: None,
             assignment: SortedSet::new(),
             poll_deadline: MonotonicMillis(0),
@@ -107,7 +111,8 @@ impl ShareMembership {
         }
         let member_epoch = self.member_epoch.unwrap_or(JOINING_EPOCH).max(JOINING_EPOCH);
         self.member_epoch = Some(member_epoch);
-        let topics = mem::take(&mut self.sends_topics).then(|| self.topics.iter().map(|it| topic_name(it)).collect());
+        let is_full = mem::take(&mut self.sends_topics) || self.has_unanswered;
+        let topics = is_full.then(|| self.topics.iter().map(|it| topic_name(it)).collect());
         self.identity.clone().with_member_epoch(member_epoch).with_subscribed_topic_names(topics)
     }
 
@@ -134,6 +139,7 @@ impl ShareMembership {
         self.failures = self.failures.saturating_add(1);
         self.heartbeat_at = now.plus(millis(self.backoff.after(self.failures, random)));
         self.sends_topics = true;
+        self.has_unanswered |= error.code().is_none();
         match error.code() {
             _ if error.is_retriable() => {}
             _ if !self.should_be_member(now) || self.member_epoch == Some(LEAVING_EPOCH) => self.restart(None),
@@ -187,6 +193,17 @@ mod tests {
             member.on_error(ClientError::Broker { code, message: None }, NOW, 0);
             assert_eq!(member.check().is_err(), is_reported, "{code}");
             assert_eq!(next(&mut member, NOW), (member_epoch, true), "{code}");
+        }
+    }
+
+    #[test]
+    fn member_keeps_repeating_subscription_after_request_without_response() {
+        let mut member = joined();
+        member.on_error(ClientError::NoBroker { last: "timed out".to_owned() }, NOW, 0);
+        for _ in 0..3 {
+            assert_eq!(next(&mut member, NOW), (3, true));
+            member.on_response(&ShareGroupHeartbeatResponse::default().with_member_epoch(3), NOW);
+            assert!(member.due_at(NOW) > Some(NOW));
         }
     }
 

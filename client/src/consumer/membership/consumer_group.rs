@@ -99,6 +99,8 @@ pub struct ConsumerProtocolMembership {
     metadata_checked: bool,
     /// `None` if the next heartbeat must be a full one: after joining and after an error.
     sent: Option<SentFields>,
+    /// The number of heartbeats, of any incarnation, whose response the member has not seen.
+    unanswered: u64,
     /// Whether a pattern has been sent, so that a subscription by topic names must clear it.
     has_sent_pattern: bool,
     heartbeat_interval: Duration,
@@ -128,6 +130,7 @@ impl ConsumerProtocolMembership {
             names: SortedMap::new(),
             metadata_checked: false,
             sent: None,
+            unanswered: 0,
             has_sent_pattern: false,
             heartbeat_interval: HEARTBEAT_INTERVAL,
             sent_at: MonotonicMillis(0),
@@ -181,9 +184,14 @@ impl ConsumerProtocolMembership {
 
     /// Builds the next heartbeat and records its fields as sent. It has only the changed fields, unless it is the first
     /// one or the previous one failed (`HeartbeatState.buildRequestData`).
+    ///
+    /// An unanswered heartbeat may reach the coordinator after any number of later ones. It can then restore an old
+    /// subscription, or take the only response that has a new assignment, without a change of the member epoch
+    /// (`GroupMetadataManager.consumerGroupHeartbeat`). So all later heartbeats are full, unlike in the Java client.
     fn heartbeat(&mut self) -> ConsumerGroupHeartbeatRequest {
         let fields = self.fields();
-        let before = self.sent.replace(fields.clone());
+        let before = self.sent.replace(fields.clone()).filter(|_| self.unanswered == 0);
+        self.unanswered += 1;
         let mut request = self.base_request(self.member_epoch);
         if before.is_none() {
             let options = self.session.options();

@@ -20,6 +20,7 @@ impl ConsumerProtocolMembership {
         now: MonotonicMillis,
         random: u64,
     ) {
+        self.unanswered = self.unanswered.saturating_sub(1);
         if !matches!(self.state, MemberState::Joining | MemberState::Joined) {
             return;
         }

@@ -446,6 +446,25 @@ fn member_rediscovers_coordinator_after_disconnect() {
 }
 
 #[test]
+fn heartbeats_stay_full_only_when_an_earlier_one_may_arrive_late() {
+    for is_answered in [true, false] {
+        let mut fixture = Fixture::new(None);
+        fixture.expect_join();
+        if is_answered {
+            fixture.reject(ErrorCode::NotCoordinator);
+        } else {
+            fixture.member.on_request_failed(fixture.incarnation(), fixture.now, RANDOM);
+        }
+        for is_retry in [true, false, false] {
+            fixture.advance(INTERVAL);
+            assert_eq!(is_full(&fixture.heartbeat()), is_retry || !is_answered);
+            fixture.respond(1, Some(&[]));
+            assert_eq!(fixture.next(), MembershipAction::Wait(Some(fixture.now.plus(INTERVAL))));
+        }
+    }
+}
+
+#[test]
 fn static_member_stays_fenced_until_it_subscribes_again() {
     let mut fixture = Fixture::stable(Some("i"), 1, &[0]);
     fixture.reject_heartbeat(ErrorCode::FencedInstanceId);
