@@ -296,7 +296,8 @@ impl Runner {
         let deadline = self.schedule.healing_deadline(now_ns()) + self.allowance_ns();
         if self.scenario.budget() == Budget::Edge && !self.scenario.changes_replicas() {
             self.cluster.reap_exited();
-            self.cluster.lose_nodes();
+            let impaired: Vec<i32> = self.schedule.active().flat_map(|begun| begun.fault.impairs.hosts()).collect();
+            self.cluster.lose_nodes(&impaired);
         }
         while let Some(kind) = self.end_all_faults().filter(|_| !self.has_violation()) {
             if now_ns() >= deadline {

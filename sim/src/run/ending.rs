@@ -104,7 +104,7 @@ impl Runner {
         if self.scenario.budget() == Budget::Edge && self.scenario.changes_replicas() {
             // Nodes are removed only now, because an in-flight request, such as a reassignment, may need them.
             self.unless_violated(sleep_until_ns(now_ns() + MAX_REQUEST_DELAY_NS)).await?;
-            self.cluster.lose_nodes();
+            self.cluster.lose_nodes(&[]);
         }
         self.await_recovery(0).await?;
         self.await_progress(running, "").await?;

@@ -11,11 +11,14 @@ use runtime::{observe, simulation};
 impl SimCluster {
     /// Permanently removes nodes until the cluster could not tolerate losing another one. The seed determines which
     /// node is tried first.
-    pub fn lose_nodes(&mut self) {
+    ///
+    /// The followers of a leader in `impaired` stay, because a fault in progress may still stop or fence that leader. As
+    /// in Kafka, the controller would elect a lost follower whose session has not expired, as the only ISR member.
+    pub fn lose_nodes(&mut self, impaired: &[i32]) {
         let nodes = self.nodes();
         let first = simulation::draw("taken-away", 0, 0) as usize % nodes.len();
         for id in nodes[first..].iter().chain(&nodes[..first]).copied() {
-            if self.tolerates_loss_of(id) {
+            if self.tolerates_loss_of(id, impaired) {
                 self.remove(id);
             }
         }
@@ -32,7 +35,7 @@ impl SimCluster {
         if !self.has_quorum_without(id) || self.brokers().iter().all(|other| *other == id || self.is_lost(*other)) {
             return Err("the cluster would have no quorum or no broker for ever: write 'power-loss' for an outage");
         }
-        if self.ledger().budget != Budget::Beyond && !self.tolerates_loss_of(id) {
+        if self.ledger().budget != Budget::Beyond && !self.tolerates_loss_of(id, &[]) {
             return Err(OVER_BUDGET);
         }
         self.remove(id);
@@ -68,10 +71,14 @@ impl SimCluster {
         })
     }
 
-    fn tolerates_loss_of(&self, id: i32) -> bool {
+    fn tolerates_loss_of(&self, id: i32, impaired: &[i32]) -> bool {
+        let mut at_risk = self.disks.at_risk();
+        for node in impaired {
+            at_risk.entry(BrokerId(*node)).or_default();
+        }
         // A dedicated controller has no replicas, so only the quorum check applies to it.
         let ledger = &self.shared.borrow().checker.ledger;
-        self.has_quorum_without(id) && ledger.tolerates_loss_of(BrokerId(id), &self.lost, &self.disks.at_risk())
+        self.has_quorum_without(id) && ledger.tolerates_loss_of(BrokerId(id), &self.lost, &at_risk)
     }
 
     /// Returns whether a majority of the voters remains without this node, and no voter is still catching up.
