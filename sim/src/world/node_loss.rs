@@ -12,7 +12,7 @@ impl SimCluster {
     /// Permanently removes nodes until the cluster could not tolerate losing another one. The seed determines which
     /// node is tried first.
     ///
-    /// The followers of a leader in `impaired` stay, because a fault in progress may still stop or fence that leader. As
+    /// The followers of a leader in `impaired` stay, because a fault in progress may still stop or fence it. As
     /// in Kafka, the controller would elect a lost follower whose session has not expired, as the only ISR member.
     pub fn lose_nodes(&mut self, impaired: &[i32]) {
         let nodes = self.nodes();
