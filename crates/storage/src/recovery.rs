@@ -449,7 +449,10 @@ impl LogLoader {
         bases: &mut Vec<Offset>,
         epochs: Option<&LeaderEpochs>,
     ) -> Result<(), LogError> {
-        let start = match epochs {
+        let path = format!("{}/{}", self.directory, crate::durability::EPOCHS_FILE);
+        let needs_epochs = epochs.is_none() && bases.first() > Some(&self.log_start_offset);
+        let damaged = if needs_epochs { read_if_present(&self.disk, &path)? } else { None };
+        let start = match epochs.or(damaged.and_then(|bytes| LeaderEpochs::before_bit_flip(&bytes)).as_ref()) {
             Some(epochs) => epochs.entries().first().map(|it| it.start_offset),
             // An interrupted full truncation leaves the same files.
             None if bases.is_empty() || self.has(Marker::Truncated(Offset::ZERO)) => None,
