@@ -92,6 +92,7 @@ impl Runner {
     }
 
     async fn check_liveness(&mut self, running: &mut RunningClients) -> Result<(), AbortReason> {
+        let sessions_end_at = now_ns() + self.cluster.ledger().health.fencing_time();
         // Without a loss of data, the cluster must recover on its own.
         let has_lost_data = |ledger: &Ledger| {
             let mut replicas = ledger.nodes.values().flat_map(|node| node.replicas.values());
@@ -109,7 +110,16 @@ impl Runner {
         self.await_recovery(0).await?;
         self.await_progress(running, "").await?;
         self.leader_changes = Some(self.count_leader_changes());
-        let Some(spare) = self.cluster.spare_node().filter(|_| self.scenario.stress) else { return Ok(()) };
+        if !self.scenario.stress {
+            return Ok(());
+        }
+        // Until then, the last fault can still get a broker fenced, which would make the kill a second failure.
+        let undisturbed_at = self.cluster.ledger().health.all_undisturbed_since().min(sessions_end_at);
+        if now_ns() < undisturbed_at {
+            self.unless_violated(sleep_until_ns(undisturbed_at)).await?;
+            self.await_recovery(0).await?;
+        }
+        let Some(spare) = self.cluster.spare_node() else { return Ok(()) };
         emit(|| ClusterEvent::Operation { what: format!("kill {spare}") });
         let was_required = self.is_required_by_min_isr(spare);
         self.cluster.crash(spare, false);
