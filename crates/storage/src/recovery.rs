@@ -144,7 +144,8 @@ pub(crate) async fn open(
         move || load(|| LogLoader::new((&task_disk, &name), partition, &config, (recovery, log_start_offset), now));
     // Loading is I/O-heavy, so it runs on a blocking thread. A panic there must not take the log directory offline.
     let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), reason: error.to_string() };
-    let LoadedLog { log, dir_changed, torn } = runtime::task::blocking(loading).await.map_err(failed)??;
+    let LoadedLog { log, dir_changed, torn, has_lost_start } =
+        runtime::task::blocking(loading).await.map_err(failed)??;
     if dir_changed {
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
     }
@@ -156,6 +157,9 @@ pub(crate) async fn open(
     {
         remove_if_present(disk, &index)?;
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
+    }
+    if has_lost_start && log.unconfirmed_batch.is_none() {
+        log.sync_epochs().await.or_else(|error| if log.is_offline() { Err(error) } else { Ok(()) })?;
     }
     runtime::sometimes!(truncated_bytes > 0, "log recovery truncated a torn tail");
     runtime::sometimes!(log.is_damaged(), "log recovery found damage");
@@ -275,6 +279,8 @@ struct LogLoader {
 /// A loaded log, with the changes that must still be made durable.
 struct LoadedLog {
     log: Log,
+    /// Whether the leader epoch checkpoint no longer shows that records were deleted, and so cannot wait for a flush.
+    has_lost_start: bool,
     dir_changed: bool,
     torn: Vec<(Offset, u64)>,
 }
@@ -351,11 +357,12 @@ impl LogLoader {
             self.unsynced.push((Offset::ZERO, Marker::Compacted.create(&self.disk, &self.directory)?));
             self.dir_changed = true;
         }
+        let has_lost_start = stored.is_none() && bases[0] > Offset::ZERO;
         let mut log = self.take_log(&stored.unwrap_or_default())?;
         self.restore_derived_state(&mut log, scans_all)?;
         // A crashed process may have created or deleted files without an fsync of the directory. A power loss could
         // then lose a new segment with all its flushed records, or restore truncated segments after newer records.
-        Ok(LoadedLog { log, dir_changed: self.dir_changed || !self.is_clean, torn: self.torn })
+        Ok(LoadedLog { log, dir_changed: self.dir_changed || !self.is_clean, torn: self.torn, has_lost_start })
     }
 
     /// Moves the segments into a log that has no producer state yet.

@@ -396,7 +396,9 @@ fn missing_first_segment_is_damage_unless_log_start_offset_has_passed_it() {
                 device.corrupt(path, FileCorruption::Remove);
             }
             let opened = Log::open_from(&disk, DIRECTORY, tiny_config(), (CHECK_ALL, Offset(start)), NOW).await;
-            assert_eq!(damaged(&opened.expect("log should open")), Vec::from_iter(lost));
+            assert_eq!(damaged(&opened.expect("log should open")), Vec::from_iter(lost.clone()));
+            let without_start = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
+            assert_eq!(damaged(&without_start), Vec::from_iter(lost), "the leader epochs are stored again");
         });
     }
 }
