@@ -244,8 +244,9 @@ fn static_member_can_be_replaced_only_after_it_leaves() {
         let code = ErrorCode::UnreleasedInstanceId;
         assert!(matches!(&error, ConsumerError::Group(GroupError::Rejected { code: c, .. }) if *c == code), "{error}");
         let before = (one.assignment(), other_listener.events());
+        let revocations = lines(&listener, "revoked").len();
         one.close(LONG).await;
-        assert_eq!(lines(&listener, "revoked").len(), lines(&listener, "assigned").len(), "{:?}", listener.events());
+        assert_eq!(lines(&listener, "revoked").len(), revocations + 1, "{:?}", listener.events());
         poll_until(&[&same, &two], |_| owned(&same) == 1).await;
         assert_eq!((same.assignment(), other_listener.events()), before);
         cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [RequestFault::Reject(ErrorCode::FencedInstanceId); 2]);
