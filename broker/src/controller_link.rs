@@ -19,7 +19,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::internal::{ReplicaLogInfoResponse, leader_term};
 use protocol::messages::{
-    AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatResponse,
+    AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
     BrokerRegistrationResponse, EnvelopeResponse, Request,
 };
 use runtime::sync::{AsyncMutex, Lock, LockRank, Notify};
@@ -99,8 +99,8 @@ pub enum ControllerLinkError {
 /// Whether a failed call is retried when the controller may already have processed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RetryPolicy {
-    /// Always retry: the request is idempotent.
-    Always,
+    /// Always retry: the request is idempotent. An attempt lasts at most this long.
+    Always(Duration),
     /// Retry only if the controller has certainly not processed the request.
     IfUnsent,
 }
@@ -191,7 +191,22 @@ impl ControllerLink {
         R: Request,
         R::Response: ControllerResponse,
     {
-        self.call_with_retry(request, deadline, RetryPolicy::Always).await
+        self.call_with_retry(request, deadline, RetryPolicy::Always(ATTEMPT_TIMEOUT)).await
+    }
+
+    /// Like [`Self::call`], but gives up on a silent controller in time to reach its successor before the session
+    /// expires there. The other third of the session is for the heartbeat interval and the discovery.
+    ///
+    /// # Errors
+    /// If the deadline passes first.
+    pub async fn heartbeat(
+        &self,
+        request: &BrokerHeartbeatRequest,
+        session_timeout: Duration,
+        deadline: Instant,
+    ) -> Result<BrokerHeartbeatResponse, ControllerLinkError> {
+        let attempt = ATTEMPT_TIMEOUT.min(session_timeout * 2 / 3);
+        self.call_with_retry(request, deadline, RetryPolicy::Always(attempt)).await
     }
 
     /// Like [`Self::call`], but retries only if the controller has certainly not processed the request: it returned
@@ -227,7 +242,7 @@ impl ControllerLink {
                 return Err(self.no_active_controller());
             }
             let remaining = deadline - sent_at;
-            let attempt = if retry == RetryPolicy::Always { remaining.min(ATTEMPT_TIMEOUT) } else { remaining };
+            let attempt = if let RetryPolicy::Always(limit) = retry { remaining.min(limit) } else { remaining };
             let response = runtime::select! {
                 response = active.connection.call_with_timeout(request, attempt) => response,
                 () = self.wait_until_abandoned() => {
@@ -244,7 +259,7 @@ impl ControllerLink {
             };
             self.abandon(&active);
             if let Some(cause) = cause {
-                let is_retriable = retry == RetryPolicy::Always || cause.is_unsent();
+                let is_retriable = retry != RetryPolicy::IfUnsent || cause.is_unsent();
                 if !is_retriable || time::now() + backoff >= deadline {
                     return Err(ControllerLinkError::NoResponse { controller: active.id, cause });
                 }

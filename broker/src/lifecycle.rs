@@ -212,7 +212,7 @@ impl BrokerLifecycle {
                             .with_want_shut_down(want_shut_down)
                             .with_cordoned_log_dirs(cordoned.map(|all| all.iter().map(|id| id.0).collect()))
                             .with_offline_log_dirs(failed.iter().map(|id| id.0).collect());
-                        Some(Ok(self.heartbeat(&request, &link, interval).await))
+                        Some(Ok(self.heartbeat(&request, &link, config).await))
                     }
                     LifecycleStep::Done => None,
                 }
@@ -264,8 +264,9 @@ impl BrokerLifecycle {
         })
     }
 
-    async fn heartbeat(&self, request: &BrokerHeartbeatRequest, link: &ControllerLink, interval: Duration) -> Duration {
-        match link.call(request, time::now() + REQUEST_TIMEOUT).await {
+    async fn heartbeat(&self, request: &BrokerHeartbeatRequest, link: &ControllerLink, config: &ServerConfig) -> Duration {
+        let interval = config.heartbeat_interval;
+        match link.heartbeat(request, config.session_timeout, time::now() + REQUEST_TIMEOUT).await {
             Ok(response) => match ErrorCode::from_wire(response.error_code) {
                 ErrorCode::None => {
                     *self.accepted_at.lock() = Some(time::now());
