@@ -19,8 +19,8 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::internal::{ReplicaLogInfoResponse, leader_term};
 use protocol::messages::{
-    AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
-    BrokerRegistrationResponse, EnvelopeResponse, Request,
+    AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse, BrokerRegistrationResponse, EnvelopeResponse, Request,
 };
 use runtime::sync::{AsyncMutex, Lock, LockRank, Notify};
 use runtime::time::{self, Instant};

@@ -264,7 +264,12 @@ impl BrokerLifecycle {
         })
     }
 
-    async fn heartbeat(&self, request: &BrokerHeartbeatRequest, link: &ControllerLink, config: &ServerConfig) -> Duration {
+    async fn heartbeat(
+        &self,
+        request: &BrokerHeartbeatRequest,
+        link: &ControllerLink,
+        config: &ServerConfig,
+    ) -> Duration {
         let interval = config.heartbeat_interval;
         match link.heartbeat(request, config.session_timeout, time::now() + REQUEST_TIMEOUT).await {
             Ok(response) => match ErrorCode::from_wire(response.error_code) {

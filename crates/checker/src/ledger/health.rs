@@ -164,10 +164,14 @@ impl Health {
     /// Returns how long a broker may be silent before it is fenced, in nanoseconds. Without fast failover, the
     /// controller looks for expired sessions eight times in each, as Kafka does.
     pub fn fencing_time(&self) -> u64 {
+        let session = self.timeout("broker.session.timeout.ms");
+        if self.has_fast_failover() { session } else { session + session / 8 }
+    }
+
+    fn has_fast_failover(&self) -> bool {
         let is_off = |value: &String| value.trim().eq_ignore_ascii_case("false");
         let is_periodic = |id| self.cluster.properties_of(id).get("gregor.fast.failover.enable").is_some_and(is_off);
-        let session = self.timeout("broker.session.timeout.ms");
-        if self.cluster.nodes().into_iter().any(is_periodic) { session + session / 8 } else { session }
+        !self.cluster.nodes().into_iter().any(is_periodic)
     }
 
     /// Returns how long it takes to notice the failure of the active controller, and that of a broker or a follower.
@@ -471,6 +475,17 @@ impl Ledger {
         }
         let changed_at = self.health.changed_at.get(&tp).copied().unwrap_or(0).max(self.health.configured_at);
         self.leading_since(leader, tp).max(changed_at)
+    }
+
+    /// Returns whether a partition's leader has failed, and `controller` has not been active for long enough at the time
+    /// `at` for that leader's session to expire.
+    pub fn awaits_session_expiry(&self, tp: TopicPartition, controller: BrokerId, at: u64) -> bool {
+        let Some((_, since)) = self.health.active_controller.filter(|(id, _)| *id == controller) else { return false };
+        let Some(leader) = self.image.partition(tp).and_then(|state| state.leader) else { return false };
+        // Only a probe shows earlier that the registered process has been replaced.
+        let is_replaced = self.replica(leader, tp).is_none_or(|replica| replica.leading.is_none());
+        at <= since + self.health.fencing_time()
+            && (self.health.silent_since(leader) <= since || is_replaced && !self.health.has_fast_failover())
     }
 
     /// Returns the time since which the quorum has been able to decide for `parties` without the node `without`.

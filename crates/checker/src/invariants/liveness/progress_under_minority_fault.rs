@@ -122,6 +122,16 @@ impl ProgressUnderMinorityFault {
 
 impl Check for ProgressUnderMinorityFault {
     fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+        // The next controller starts every session anew (`ClusterControlManager.activate`), and so the failover too.
+        if let AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) =
+            observed.event
+        {
+            for flow in self.waiting.keys() {
+                if ledger.awaits_session_expiry(flow.0, BrokerId(*broker), observed.at) {
+                    self.progress_at.insert(*flow, observed.at);
+                }
+            }
+        }
         let changes = matches!(
             observed.event,
             AnyEvent::Simulator(
