@@ -348,6 +348,7 @@ impl LogLoader {
             if self.is_clean {
                 self.open_last_cleanly(bases[bases.len() - 1])?;
             }
+            self.check_first_epoch(stored.as_ref())?;
             self.check_last_epoch(stored.as_ref())?;
         }
         self.epochs = stored.clone().unwrap_or_default();

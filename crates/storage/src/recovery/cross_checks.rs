@@ -29,6 +29,23 @@ impl LogLoader {
         Ok(epochs)
     }
 
+    /// Checks that the leader epoch checkpoint covers the first batch. It does not if deleted records return with
+    /// the loss of the log start offset. A leader would take them for records of any older epoch that a follower has.
+    pub(super) fn check_first_epoch(&self, stored: Option<&LeaderEpochs>) -> Result<(), LogError> {
+        let Some(first) = stored.and_then(|stored| stored.entries().first()) else { return Ok(()) };
+        for segment in self.segments.iter().filter(|segment| segment.size > 0) {
+            let start = segment.base_offset.max(self.log_start_offset);
+            if start < first.start_offset
+                && let Some(span) = segment.look_up(start)?.span
+                && span.base_offset < first.start_offset
+                && segment.header(&span)?.leader_epoch.0 >= 0
+            {
+                return Err(corrupt(segment.stem(), 0, "the leader epoch checkpoint lacks the first batch"));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that the leader epoch checkpoint belongs to the segments that are open, whose batches are not scanned.
     pub(super) fn check_last_epoch(&self, stored: Option<&LeaderEpochs>) -> Result<(), LogError> {
         let Some(segment) = self.segments.iter().rfind(|segment| segment.size > 0) else { return Ok(()) };

@@ -385,6 +385,21 @@ fn lost_first_segment_stays_damage_without_recovery_point() {
 }
 
 #[test]
+fn deleted_records_return_with_their_leader_epochs_when_log_start_offset_is_lost() {
+    for (start, epoch_end) in [(12, 12), (4, 10), (0, 10)] {
+        simulated(1, move |disk, _| async move {
+            write_log(&disk).await;
+            let mut log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
+            log.set_log_start_offset(Offset(12)).expect("disk is healthy");
+            log.close().expect("disk is healthy").await.expect("disk is healthy");
+            let log = Log::open_from(&disk, DIRECTORY, tiny_config(), (RecoveryMode::Clean, Offset(start)), NOW).await;
+            let end = log.expect("log should open").end_offset_for(LeaderEpoch(0));
+            assert_eq!(end.map(|end| end.end_offset), Some(Offset(epoch_end)));
+        });
+    }
+}
+
+#[test]
 fn missing_first_segment_is_damage_unless_log_start_offset_has_passed_it() {
     for (start, lost) in [(0, 0..14), (4, 4..14), (14, 0..0)] {
         simulated(1, move |disk, device| async move {
