@@ -55,7 +55,11 @@ pub(super) fn send_requests(shared: &Arc<Shared>) -> Option<MonotonicMillis> {
     if !awaiting.is_empty() {
         task::spawn("position-initialization", offset_fetch::init_positions(shared.clone(), awaiting));
     }
-    let plan = shared.state.lock().positions.plan(now(), |partition| shared.cluster.leader(partition));
+    let plan = {
+        let mut state = shared.state.lock();
+        let replaced = state.replaced_topics();
+        state.positions.plan(now(), |tp| shared.cluster.leader(tp).filter(|_| !replaced.contains(&tp.topic)))
+    };
     if plan.needs_metadata {
         shared.cluster.request_refresh();
     }

@@ -115,6 +115,14 @@ impl GroupContext {
 }
 
 impl State {
+    /// Returns the topics whose names stand for other topics than the coordinator has assigned. It hands out a
+    /// recreated topic before the deleted one is revoked, so the member must neither fetch nor commit them.
+    pub(super) fn replaced_topics(&self) -> SortedSet<Arc<str>> {
+        let owned = self.group.iter().flat_map(|group| group.membership.owned_topic_ids());
+        let replaced = owned.filter(|(topic, id)| self.positions.topic_id(topic).is_some_and(|known| known != *id));
+        replaced.map(|(topic, _)| topic).collect()
+    }
+
     /// Returns the group state. The caller must have checked that the consumer has a group.
     fn group(&mut self) -> &mut GroupContext {
         self.group.as_mut().expect("the consumer has a group")

@@ -245,6 +245,11 @@ pub trait Membership: fmt::Debug + Send {
     /// Returns the partitions that the member owns.
     fn owned(&self) -> &SortedSet<PartitionName>;
 
+    /// Returns the names and ids of the owned topics, if the protocol assigns partitions by topic id.
+    fn owned_topic_ids(&self) -> SortedMap<Arc<str>, TopicId> {
+        SortedMap::new()
+    }
+
     /// Returns the member's current identity in the group.
     fn metadata(&self) -> ConsumerGroupMetadata;
 

@@ -239,7 +239,8 @@ impl Shared {
     fn consumed(&self, among: Option<&SortedSet<PartitionName>>) -> OffsetMap {
         self.reset_recreated();
         let state = self.state.lock();
-        let consumed = state.positions.consumed();
+        let replaced = state.replaced_topics();
+        let consumed = state.positions.consumed().filter(|(partition, _)| !replaced.contains(&partition.topic));
         let wanted = consumed.filter(|(partition, _)| among.is_none_or(|among| among.contains(*partition)));
         wanted.map(|(partition, position)| (partition.clone(), position.into())).collect()
     }

@@ -280,6 +280,11 @@ impl Membership for ConsumerProtocolMembership {
         &self.owned
     }
 
+    fn owned_topic_ids(&self) -> SortedMap<Arc<str>, TopicId> {
+        let ids = self.current.iter().flat_map(SortedMap::keys).chain(self.applying.keys());
+        ids.filter_map(|topic_id| Some((self.names.get(topic_id)?.clone(), *topic_id))).collect()
+    }
+
     /// The member epoch takes the place of the generation id, as in the Java client.
     fn metadata(&self) -> ConsumerGroupMetadata {
         let options = self.session.options();

@@ -148,6 +148,26 @@ fn commit_is_retried_with_new_epoch_after_stale_member_epoch() {
 }
 
 #[test]
+fn member_neither_reads_nor_commits_recreated_topic_before_it_is_assigned() {
+    run_real_and_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        append(&cluster, 0, 5);
+        let (one, _) = member(&cluster, options());
+        poll_until(&[&one], |read| read.len() == 5).await;
+        // Rejected heartbeats keep the new topic id from the member.
+        let loading = RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress);
+        cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, [loading; 200]);
+        cluster.recreate_topic();
+        append(&cluster, 0, 3);
+        let is_replaced = || !one.shared.state.lock().replaced_topics().is_empty();
+        assert!(poll_until(&[&one], |_| is_replaced()).await.is_empty());
+        one.seek(&orders(0), Offset::ZERO);
+        assert!(one.poll(SHORT * 4).await.expect("no errors").is_empty());
+        assert!(one.consumed().is_empty());
+    });
+}
+
+#[test]
 fn commit_is_not_retried_after_partition_is_revoked() {
     run_real_and_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
