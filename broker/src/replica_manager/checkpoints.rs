@@ -54,30 +54,21 @@ impl ReplicaManager {
     }
 
     async fn fail_directories(&self, mut failures: mpsc::UnboundedReceiver<usize>, shutdown: &Shutdown) {
-        loop {
-            runtime::select! {
-                () = shutdown.requested() => return,
-                failed = failures.recv() => match failed {
-                    Some(failed) => self.fail_directory(failed),
-                    None => return,
-                }
-            }
+        while let Some(Some(failed)) = shutdown.unless_requested(failures.recv()).await {
+            self.fail_directory(failed);
         }
     }
 
     async fn flush_periodically(&self, dir_index: usize, shutdown: &Shutdown) {
-        loop {
-            runtime::select! {
-                () = shutdown.requested() => return,
-                () = time::sleep(FLUSH_INTERVAL) => {}
-            }
-            // A flush that has started completes even if this future is dropped.
-            runtime::select! {
-                () = shutdown.requested() => return,
-                // Log recovery cuts nothing below the checkpointed recovery point.
-                has_flushed = self.flush_due_logs(dir_index) => if has_flushed {
-                    self.write_recovery_points(dir_index).await;
-                }
+        let next_flush = || async {
+            time::sleep(FLUSH_INTERVAL).await;
+            self.flush_due_logs(dir_index).await
+        };
+        // A flush that has started completes even if its future is dropped.
+        while let Some(has_flushed) = shutdown.unless_requested(next_flush()).await {
+            // Log recovery cuts nothing below the checkpointed recovery point.
+            if has_flushed {
+                self.write_recovery_points(dir_index).await;
             }
         }
     }

@@ -64,17 +64,10 @@ impl ReplicaManager {
         if !self.properties.boolean("log.cleaner.enable") {
             return;
         }
-        loop {
-            // Without a pause, the loop would never yield while no log is due.
-            let backoff = time::sleep(Duration::from_millis(self.cleaner_long("log.cleaner.backoff.ms").max(1)));
-            runtime::select! {
-                () = shutdown.requested() => return,
-                () = backoff => {}
-            }
-            runtime::select! {
-                () = shutdown.requested() => return,
-                () = self.compact_due_logs() => {}
-            }
+        // Without a pause, the loop would never yield while no log is due.
+        let backoff = || time::sleep(Duration::from_millis(self.cleaner_long("log.cleaner.backoff.ms").max(1)));
+        while shutdown.unless_requested(backoff()).await.is_some() {
+            shutdown.unless_requested(self.compact_due_logs()).await;
         }
     }
 

@@ -23,12 +23,7 @@ impl ReplicaManager {
         shutdown: Shutdown,
     ) {
         self.brokers.get_or_init(|| brokers);
-        loop {
-            let requested = runtime::select! {
-                () = shutdown.requested() => None,
-                requested = requests.recv() => requested,
-            };
-            let Some(tp) = requested else { return };
+        while let Some(Some(tp)) = shutdown.unless_requested(requests.recv()).await {
             if let Some(partition) = self.get(tp) {
                 task::spawn("log-repair", self.clone().repair(partition));
             }

@@ -35,6 +35,14 @@ impl Shutdown {
         let _ = self.0.clone().wait_for(|requested| *requested).await;
     }
 
+    /// Returns the output of `future`, or drops it and returns `None` once shutdown is requested.
+    pub async fn unless_requested<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        crate::select! {
+            () = self.requested() => None,
+            output = future => Some(output),
+        }
+    }
+
     /// Returns whether shutdown was requested or the trigger was dropped.
     pub fn is_requested(&self) -> bool {
         *self.0.borrow() || self.0.is_closed()
