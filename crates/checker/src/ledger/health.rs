@@ -479,7 +479,7 @@ impl Ledger {
 
     /// Returns whether a partition's leader has failed, and `controller` has not been active for long enough at the time
     /// `at` for that leader's session to expire.
-    pub fn awaits_session_expiry(&self, tp: TopicPartition, controller: BrokerId, at: u64) -> bool {
+    pub fn waits_for_session_expiry(&self, tp: TopicPartition, controller: BrokerId, at: u64) -> bool {
         let Some((_, since)) = self.health.active_controller.filter(|(id, _)| *id == controller) else { return false };
         let Some(leader) = self.image.partition(tp).and_then(|state| state.leader) else { return false };
         // Only a probe shows earlier that the registered process has been replaced.

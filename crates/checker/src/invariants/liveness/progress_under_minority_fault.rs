@@ -127,7 +127,7 @@ impl Check for ProgressUnderMinorityFault {
             observed.event
         {
             for flow in self.waiting.keys() {
-                if ledger.awaits_session_expiry(flow.0, BrokerId(*broker), observed.at) {
+                if ledger.waits_for_session_expiry(flow.0, BrokerId(*broker), observed.at) {
                     self.progress_at.insert(*flow, observed.at);
                 }
             }
