@@ -186,7 +186,7 @@ impl Fixture {
             last_epoch,
             end: Offset(end),
             epochs,
-            batches: vec![(Offset(0), None)],
+            batches: (0..=end).map(|at| (Offset(at), None)).collect(),
             ..LogExtent::default()
         };
         self.report_extent(id, partition, extent)

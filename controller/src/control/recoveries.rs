@@ -26,11 +26,10 @@ pub(super) struct PartitionReports {
 #[instrumentation::mutate]
 impl PartitionReports {
     /// Returns the offsets at which the logs must be compared before an election. A leader epoch that ends two logs is
-    /// no flipped bit, and one that never had a leader needs no comparison.
+    /// no flipped bit.
     pub fn disputed_offsets(&self) -> Vec<Offset> {
         let logs = || self.replicas.values().filter_map(|(_, info)| info.log.as_ref());
-        let led = logs().filter(|log| log.last_epoch < Some(self.leader_epoch));
-        let doubtful = led.filter(|log| logs().filter(|other| other.last_epoch == log.last_epoch).count() == 1);
+        let doubtful = logs().filter(|log| logs().filter(|other| other.last_epoch == log.last_epoch).count() == 1);
         doubtful.filter_map(|log| logs().find_map(|other| log.disputed_offset(other))).collect()
     }
 

@@ -317,7 +317,7 @@ mod tests {
                 last_epoch: Some(LeaderEpoch(18)),
                 end: Offset(101),
                 epochs,
-                batches: vec![(Offset(0), None)],
+                batches: vec![(Offset(0), None), (Offset(100), None)],
                 ..LogExtent::default()
             },
         );
