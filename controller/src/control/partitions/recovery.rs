@@ -210,13 +210,13 @@ fn most_complete(
     let is_ahead = |extent: &LogExtent| extent.last_epoch >= Some(state.leader_epoch);
     let is_confirmed = reported.clone().filter(|(_, extent, _)| is_ahead(extent)).count() > 1;
     // A leader commits inherited records without writing in its own epoch (Raft, figure 8). So a deposed leader's later
-    // epoch must not win against them, unless a high watermark shows that the last leader's log is an old backup.
+    // epoch must not win against them. Only the high watermarks tell them from a backup, or a truncation that was undone.
     let last_leader = reported.clone().find(|(id, _, is_corrupt)| state.last_known_elr == [*id] && !is_corrupt);
     let is_abandoned = |log: &LogExtent| {
-        let Some((_, LogExtent { last_epoch: Some(last), end, .. }, _)) = last_leader else { return false };
-        let fork = log.epochs.iter().find(|(epoch, start)| epoch > last && *start < log.end);
-        let is_deposed = log.last_epoch.is_some_and(|epoch| epoch.0 < state.leader_epoch.0 - 1);
-        is_deposed && fork.is_some_and(|(_, start)| (log.high_watermark..*end).contains(start))
+        let Some((_, last, _)) = last_leader.filter(|_| state.unclean_epoch.is_none()) else { return false };
+        let shared = log.epochs.iter().position(|(epoch, _)| Some(*epoch) == last.last_epoch);
+        let fork = shared.and_then(|at| log.epochs.get(at + 1));
+        fork.is_some_and(|(_, start)| (log.high_watermark..last.high_watermark).contains(start))
     };
     let mut corrected: Vec<_> = reported
         .filter(|(_, log, _)| !is_abandoned(log))
@@ -359,20 +359,23 @@ mod tests {
 
     #[test]
     fn recovery_ignores_uncommitted_epoch_that_last_leader_has_overruled() {
-        // The epoch that log 1 has from offset 9 on, its high watermark, the end of the last leader's log, and the winner.
-        for (epoch, high_watermark, end, elected) in [(1, 9, 10, 3), (1, 10, 10, 1), (1, 9, 9, 1), (2, 9, 10, 1)] {
+        // The high watermarks of log 1, which diverges at offset 9, and of the last leader's, and the winner.
+        for (deposed, last, elected) in [(9, 10, 3), (10, 10, 1), (9, 9, 1)] {
             let mut fixture = crashed(&[], &[1, 2, 3]);
-            leaders_after(&mut fixture, &[(2, (0, 5)), (3, (0, end))]);
+            leaders_after(&mut fixture, &[(2, (0, 5))]);
             let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
-            let log = LogExtent {
-                last_epoch: Some(LeaderEpoch(epoch)),
-                end: Offset(20),
-                epochs: vec![(LeaderEpoch(0), Offset(0)), (LeaderEpoch(epoch), Offset(9))],
-                high_watermark: Offset(high_watermark),
-                batches: Vec::new(),
-            };
-            fixture.report_extent(1, tp, log);
-            assert_eq!(leader(&fixture), Some(elected), "{epoch} {high_watermark} {end}");
+            let epochs = [(LeaderEpoch(0), Offset(0)), (LeaderEpoch(1), Offset(9))];
+            for (id, at, end, high_watermark) in [(1, 1, 20, deposed), (3, 0, 10, last)] {
+                let log = LogExtent {
+                    last_epoch: Some(epochs[at].0),
+                    end: Offset(end),
+                    epochs: epochs[..=at].to_vec(),
+                    high_watermark: Offset(high_watermark),
+                    batches: Vec::new(),
+                };
+                fixture.report_extent(id, tp, log);
+            }
+            assert_eq!(leader(&fixture), Some(elected), "{deposed} {last}");
         }
     }
 
