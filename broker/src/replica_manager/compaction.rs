@@ -67,7 +67,7 @@ impl ReplicaManager {
         // Without a pause, the loop would never yield while no log is due.
         let backoff = || time::sleep(Duration::from_millis(self.cleaner_long("log.cleaner.backoff.ms").max(1)));
         while shutdown.unless_requested(backoff()).await.is_some() {
-            shutdown.unless_requested(self.compact_due_logs()).await;
+            shutdown.unless_requested(Box::pin(self.compact_due_logs())).await;
         }
     }
 
