@@ -154,3 +154,20 @@ topic = "invoices"
 properties = { "group.id" = "readers" }"#;
     assert_omitted(&run_lines(lines, 1), &[(2, "the last member of its group for its topic")]);
 }
+
+#[test]
+fn file_faults_are_reported_when_they_change_no_file() {
+    for fault in ["corrupt-files", "lost-files"] {
+        let on_broker = |node: i32| {
+            let lines = format!(
+                "duration = '2s'\nstress = true\ncluster.brokers = 4\ncluster.combined = false\ntimeline = [\
+                 {{ at = '1s', fault = '{fault}', node = {node}, pick = 3, duration = '300ms', optional = true }}]"
+            );
+            run_lines(&lines, 1)
+        };
+        // One of the four brokers has no replica, and so hardly a file.
+        let reported: Vec<_> = (1..=4).map(on_broker).filter(|outcome| !outcome.omitted_steps.is_empty()).collect();
+        assert!((1..4).contains(&reported.len()), "{fault} is reported on {} brokers", reported.len());
+        reported.iter().for_each(|outcome| assert_omitted(outcome, &[(1, "selected no file")]));
+    }
+}
