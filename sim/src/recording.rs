@@ -9,6 +9,7 @@ pub mod event_text;
 pub mod liveness;
 pub mod logs;
 pub mod messages;
+pub mod rejections;
 pub mod shares;
 pub mod states;
 pub mod timeline;

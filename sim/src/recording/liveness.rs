@@ -2,6 +2,7 @@
 //! partition, which groups processed one, which standalone consumers read one, and which clients committed a new
 //! transaction. Nothing is restarted for a stuck client, so that the check detects it.
 
+use super::rejections::Rejections;
 use crate::event::{ClientEvent, MemberEvent, RecordTag, TransactionAction, TransactionEvent, observed::AnyEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{Offset, TopicPartition};
@@ -31,6 +32,8 @@ pub struct ClientLiveness {
     committed: SortedSet<u32>,
     /// The writers that had a record rejected for its size.
     pub oversized: SortedSet<u32>,
+    /// The rejected batches, once a check has started.
+    pub rejections: Option<Rejections>,
 }
 
 impl ClientLiveness {
@@ -38,6 +41,7 @@ impl ClientLiveness {
     pub fn begin(&mut self) {
         let Self { groups, pending, positions, transactional, .. } = std::mem::take(self);
         *self = Self { groups, old_pending: pending.clone(), pending, positions, transactional, ..Self::default() };
+        self.rejections = Some(Rejections::default());
     }
 
     /// Updates the tracked progress from a client or group member event.

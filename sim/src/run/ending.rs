@@ -201,6 +201,9 @@ impl Runner {
         let (began_at, written) = (now_ns(), self.begin_progress_check());
         while let Some(why) = self.stalled_client(running, &written).or_else(|| self.stalled_transaction(running)) {
             let deadline = began_at + PROGRESS_TIMEOUT_NS + self.allowance_ns().max(self.discovery_ns());
+            if now_ns() >= deadline && self.fail_for_invalid_batches() {
+                return Err(None);
+            }
             self.tick_or_fail(deadline, || format!("{why}{suffix}")).await?;
         }
         let serving = workloads::probe_brokers(&mut self.cluster);
@@ -238,13 +241,28 @@ impl Runner {
         self.cluster.ledger().committed.iter().map(|(tp, committed)| (*tp, committed.log.end())).collect()
     }
 
-    /// Leaves out the writers whose `record_bytes` have just been rejected, because no cluster would accept them.
+    /// Returns whether a writer's `record_bytes` have just been rejected, which is an outcome that a scenario asks for.
+    fn has_oversized_records(&self, writer: u32) -> bool {
+        self.scenario.workloads.iter().any(|load| load.record_bytes.is_some())
+            && self.cluster.shared().borrow().liveness.oversized.contains(&writer)
+    }
+
+    /// Returns the writers that must make progress.
     fn able<'a>(&self, mut writers: Vec<(u32, &'a str)>) -> Vec<(u32, &'a str)> {
-        if self.scenario.workloads.iter().any(|load| load.record_bytes.is_some()) {
-            let shared = self.cluster.shared();
-            writers.retain(|(writer, _)| !shared.borrow().liveness.oversized.contains(writer));
-        }
+        writers.retain(|(writer, _)| !self.has_oversized_records(*writer));
         writers
+    }
+
+    /// Blames a missed deadline on the scenario if a writer that must make progress keeps sending only invalid batches,
+    /// and returns whether it has. A writer that has fallen silent after a rejection is stuck, which is a bug.
+    pub(super) fn fail_for_invalid_batches(&mut self) -> bool {
+        let rejections = self.cluster.shared().borrow().liveness.rejections.clone().unwrap_or_default();
+        let mut invalid = rejections.invalid_writers(now_ns().saturating_sub(PROGRESS_TIMEOUT_NS / 2));
+        let Some((writer, why)) = invalid.find(|(writer, _)| !self.has_oversized_records(*writer)) else {
+            return false;
+        };
+        self.setup_error = Some(format!("the brokers must reject the batches of producer {writer}, because {why}"));
+        true
     }
 
     /// Describes a client that makes no progress, if there is one. On a topic without a live producer, consumers must

@@ -76,7 +76,8 @@ impl Runner {
             // A client may first wait for a silent broker until its request times out.
             let of_clients = healed_at + 2 * PROGRESS_TIMEOUT_NS + self.allowance_ns();
             if now_ns() > of_brokers.min(of_clients) + election + detection {
-                return Some(stalled);
+                let is_of_clients = written.is_some() && fenced.is_none();
+                return if is_of_clients && self.fail_for_invalid_batches() { None } else { Some(stalled) };
             }
             sleep_until_ns(now_ns() + TICK_NS).await;
         }

@@ -158,6 +158,9 @@ impl RunObservers {
         self.checker.observe(&observed);
         self.timeline.observe(&observed, &self.checker.ledger);
         self.causes.observe(&observed, &self.checker.ledger);
+        if let Some(rejections) = &mut self.liveness.rejections {
+            rejections.observe(&observed, &self.checker.ledger);
+        }
         if let Some(states) = &mut self.states {
             states.observe(&observed, &self.checker.ledger);
         }

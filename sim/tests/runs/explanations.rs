@@ -34,3 +34,21 @@ fn failed_sends_and_rebalances_name_the_limit_that_was_exceeded() {
         assert!(text.contains(expected), "{text}");
     }
 }
+
+#[test]
+fn run_blames_scenario_when_topic_forbids_every_batch() {
+    for (config, expected) in [
+        ("'segment.bytes' = 520", "segment.bytes=520"),
+        ("'max.message.bytes' = 200", "max.message.bytes=200"),
+        ("'cleanup.policy' = 'compact'", "have no keys"),
+    ] {
+        let text = format!(
+            "title = 't'\nduration = '1s'\nstress = true\ngenerated.budget = 'within'\ncluster.defaults = 'short'\n\
+             topic = [{{ name = 'a', properties = {{ {config} }} }}]\n\
+             workload = [{{ kind = 'produce', topic = 'a', rate_per_s = 40, properties = {{ 'linger.ms' = 900 }} }}]"
+        );
+        let outcome = run(&Scenario::parse(&text).expect("the scenario is valid"), 1, RunOptions::default());
+        let failure = outcome.failure.expect("the run fails");
+        assert!(failure.name == "setup" && failure.what.contains(expected), "{failure:?}");
+    }
+}

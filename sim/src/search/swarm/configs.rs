@@ -16,7 +16,7 @@ use metadata::config::{
     keys::{self, ConfigScope},
 };
 use protocol::ids::BrokerId;
-use scenario::{AdminOperation, ClusterSpec, Defaults, PropertyMap, Scenario, Workload, WorkloadKind};
+use scenario::{AdminOperation, ClusterSpec, Defaults, PropertyMap, Scenario, TopicSpec, Workload, WorkloadKind};
 use table::{CLIENT, GROUP, GROUP_LIMITS, ORDER, SERVER, SHARE_GROUP, TOPIC};
 
 /// The percentage of all keys that a seed sets. With few, it stays close to the configuration that is known to work.
@@ -24,6 +24,8 @@ const DENSITIES: [u64; 5] = [0, 5, 10, 20, 50];
 /// The percentage of seeds whose nodes differ, and of the keys in which one of them does.
 const UNEVEN_PERCENT: u64 = 20;
 const UNEVEN_KEYS_PERCENT: u64 = 15;
+/// About the most that a workload's record adds to a batch, in bytes.
+const BATCHED_RECORD_BYTES: u64 = 32;
 
 /// The values that the search gives a key.
 #[derive(Clone, Copy)]
@@ -108,6 +110,9 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
     for (nth, workload) in scenario.workloads.iter_mut().enumerate() {
         set_client_properties(draws, workload, &format!("workload {nth}"), percent);
+        if let Some(topic) = scenario.topics.iter().find(|topic| topic.name == workload.topic) {
+            fit_batches_into_segments(workload, topic);
+        }
         workload.retain_used_properties();
         let group = workload.group();
         for row in
@@ -118,6 +123,20 @@ pub fn add(draws: &KeyedRng, scenario: &mut Scenario) {
     }
     if scenario.first_group().is_some() {
         GROUP_LIMITS.into_iter().for_each(|(name, value)| scenario.cluster.properties.set(name, value));
+    }
+}
+
+/// Lowers `batch.size` if `linger.ms` alone could make every batch too large for a segment. The other producers keep
+/// theirs, so that the brokers still reject the backlog of an outage.
+fn fit_batches_into_segments(workload: &mut Workload, topic: &TopicSpec) {
+    let number = |properties: &PropertyMap, name: &str| properties.get(name)?.parse::<u64>().ok();
+    let Some(segment_bytes) = number(&topic.properties, "segment.bytes") else { return };
+    let Some(linger_ms) = number(&workload.properties, "linger.ms") else { return };
+    let records = 1 + u64::from(workload.rate_per_s) * linger_ms / 1_000 / topic.partitions as u64;
+    // The rest is for the batch's header and a codec's framing.
+    let room = segment_bytes * 3 / 4;
+    if records * BATCHED_RECORD_BYTES > room {
+        workload.properties.set("batch.size", room);
     }
 }
 

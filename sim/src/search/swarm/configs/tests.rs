@@ -204,3 +204,16 @@ fn drawn_timeouts_have_every_order_that_a_cluster_allows() {
         }
     }
 }
+
+#[test]
+fn batch_size_is_lowered_only_when_linger_would_overfill_segment() {
+    let mut topic = TopicSpec::new("orders", 1);
+    topic.properties.set("segment.bytes", 520);
+    let batch_size = |linger_ms: u64| {
+        let mut workload = Workload { rate_per_s: 52, ..Workload::new(WorkloadKind::Produce, "orders") };
+        workload.properties.set("linger.ms", linger_ms);
+        fit_batches_into_segments(&mut workload, &topic);
+        workload.properties.get("batch.size").cloned()
+    };
+    assert_eq!([100, 375].map(batch_size), [None, Some("390".to_owned())]);
+}
