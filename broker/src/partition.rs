@@ -278,6 +278,8 @@ impl Partition {
                     self.fail(&mut replica, &error);
                     return UpdateResult::Ignored;
                 }
+                let Replica { state, log, .. } = &mut *replica;
+                state.inherit(|offset| log.epoch_for(offset));
                 // A pending segment removal must be durable, or the log would reject the first append.
                 let durable = if replica.pending_syncs > 0 { replica.log.flush() } else { SyncTask::done() };
                 // Records that were replicated but not flushed must not be committed yet.

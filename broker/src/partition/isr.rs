@@ -13,7 +13,8 @@
 //!
 //! - This module computes the bound from the followers' fetch offsets, and `broker/src/partition/state.rs` advances the
 //!   high watermark.
-//! - `broker/src/partition/state/flushed.rs` holds it back until a forced flush completes.
+//! - `broker/src/partition/state/flushed.rs` holds it back until a forced flush completes, and
+//!   `broker/src/partition/state/inherited.rs` until unclean recovery would keep the records of earlier leaders.
 //! - `broker/src/partition/purgatory.rs` holds the requests that wait for it.
 //! - `broker/src/replication/isr_updates.rs` sends ISR changes to the controller.
 //! - `broker/src/replica_manager/checkpoints.rs` writes it to disk, as a hint for the next start.
@@ -64,6 +65,8 @@ pub struct IsrProposal {
     /// The proposed members, each with the broker epoch of its last fetch. The epoch is unknown for the leader and for
     /// a member that has not fetched in this leader epoch (KIP-903).
     pub members: Vec<(BrokerId, BrokerEpoch)>,
+    /// The leader epoch of the last inherited record, if the controller is to abandon the epochs since then.
+    pub inherited_epoch: Option<LeaderEpoch>,
 }
 
 #[instrumentation::mutate]
@@ -160,8 +163,8 @@ pub struct FollowerProgress {
     /// The committed ISR.
     isr: SortedSet<BrokerId>,
     in_flight: Option<IsrProposal>,
-    /// The earliest time at which an ISR expansion may be proposed.
-    expand_from: MonotonicMillis,
+    /// The earliest time of the next proposal, unless that shrinks the ISR.
+    backoff_until: MonotonicMillis,
 }
 
 #[instrumentation::mutate]
@@ -175,7 +178,7 @@ impl FollowerProgress {
             followers: Vec::new(),
             isr: SortedSet::new(),
             in_flight: None,
-            expand_from: MonotonicMillis(0),
+            backoff_until: MonotonicMillis(0),
         }
     }
 
@@ -203,7 +206,7 @@ impl FollowerProgress {
     }
 
     /// Sets the committed ISR; nothing else changes it. That ends the proposal in flight if a late copy of its request
-    /// would be rejected, or would change nothing.
+    /// would be rejected, or would not change the ISR.
     pub fn commit(&mut self, partition_epoch: PartitionEpoch, isr: SortedSet<BrokerId>) {
         self.in_flight.take_if(|proposal| proposal.partition_epoch < partition_epoch || proposal.isr() == isr);
         self.isr = isr;
@@ -236,6 +239,11 @@ impl FollowerProgress {
     /// Returns whether a proposal is in flight.
     pub fn is_in_flight(&self) -> bool {
         self.in_flight.is_some()
+    }
+
+    /// Returns whether no proposal is in flight, and the backoff after a rejection has ended.
+    pub fn may_propose(&self, now: MonotonicMillis) -> bool {
+        self.in_flight.is_none() && now >= self.backoff_until
     }
 
     /// Returns the start offset of the leader epoch.
@@ -379,7 +387,7 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> Option<IsrProposal> {
-        if self.in_flight.is_some() || now < self.expand_from || self.isr.len() > self.followers.len() {
+        if !self.may_propose(now) || self.isr.len() > self.followers.len() {
             return None;
         }
         let has_enough = |end: Offset| {
@@ -400,7 +408,7 @@ impl FollowerProgress {
             return None;
         }
         let proposed = self.isr.iter().copied().chain(joining).collect();
-        Some(self.propose(leader_epoch, partition_epoch, proposed))
+        Some(self.propose(leader_epoch, partition_epoch, proposed, None))
     }
 
     /// Returns the members of the ISR that have been caught up within `replica.lag.time.max.ms`
@@ -421,7 +429,7 @@ impl FollowerProgress {
     /// Delays the next expansion after a rejection, even one that the metadata has overtaken: the controller writes a
     /// record for each proposal with an ineligible member.
     pub fn back_off(&mut self, now: MonotonicMillis) {
-        self.expand_from = now.plus(EXPAND_BACKOFF.as_millis() as u64);
+        self.backoff_until = now.plus(EXPAND_BACKOFF.as_millis() as u64);
     }
 
     /// Neither proposes nor waits for the followers that a rejected proposal would have added, until [`Self::assign`]
@@ -438,6 +446,7 @@ impl FollowerProgress {
         leader_epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
         proposed: SortedSet<BrokerId>,
+        inherited_epoch: Option<LeaderEpoch>,
     ) -> IsrProposal {
         let epoch_of = |member: BrokerId| {
             let progress = self.follower(member).and_then(|follower| follower.progress);
@@ -447,6 +456,7 @@ impl FollowerProgress {
             leader_epoch,
             partition_epoch,
             members: proposed.into_iter().map(|member| (member, epoch_of(member))).collect(),
+            inherited_epoch,
         };
         assert!(
             proposal.contains(self.local),

@@ -163,6 +163,9 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
             let before = std::mem::replace(&mut state.leader_epoch, *leader_epoch);
             assert!(*leader_epoch > before, "leader epoch must increase from {before}, got {leader_epoch}");
         }
+        Record::AbandonedEpochs { topic_id, partition, epochs } => {
+            bump_partition_epoch(image, *topic_id, *partition, record).abandoned_epochs.clone_from(epochs);
+        }
         Record::ClusterSecret { secret } => security(image).cluster_secret = Some(*secret),
         Record::AccessControlEntry { acl } => security(image).acls.insert(acl.clone()),
         Record::RemoveAccessControlEntry { acl } => security(image).acls.remove(acl),
@@ -258,6 +261,7 @@ fn create_partition(image: &mut Image, record: &Record) {
         adding_replicas: Vec::new(),
         removing_replicas: Vec::new(),
         unclean_epoch: None,
+        abandoned_epochs: None,
     };
     let topic = image.topics.get_mut(*topic_id);
     let topic = topic.unwrap_or_else(|| panic!("Partition refers to unknown topic {topic_id}"));

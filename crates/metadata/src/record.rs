@@ -21,7 +21,7 @@ use protocol::{
     security::{ClusterSecret, ScramCredential, ScramMechanism},
 };
 use serde::{Deserialize, Serialize};
-use std::fmt;
+use std::{fmt, ops::Range};
 
 pub use protocol::security::SecurityProtocol;
 
@@ -436,6 +436,15 @@ records! {
         broker_epoch: BrokerEpoch,
         /// All of its cordoned directories.
         directories: Vec<DirectoryId>,
+    }
+    /// A leader is about to commit records from before some leader epochs. Increments the partition epoch.
+    29 / 0 since 30 AbandonedEpochs {
+        /// The id of the partition's topic.
+        topic_id: TopicId,
+        /// The index, within its topic, of the leader's partition.
+        partition: PartitionIndex,
+        /// The new value of [`crate::image::PartitionImage::abandoned_epochs`].
+        epochs: Option<Range<LeaderEpoch>>,
     }
 }
 

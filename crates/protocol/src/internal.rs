@@ -14,6 +14,7 @@ mod clean_shutdown;
 mod committed_isr;
 mod compaction_state;
 mod envelope;
+mod inherited_epoch;
 mod leader_term;
 mod log_extent;
 mod registration;
@@ -29,6 +30,7 @@ pub use envelope::{
     denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, require_acls, requires_acls,
     with_envelope_offset, with_envelope_throttle_time,
 };
+pub use inherited_epoch::{inherited_epoch, with_inherited_epoch};
 pub use leader_term::{leader_term, quorum_id, with_leader_term, with_quorum_id};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};

@@ -31,6 +31,20 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "abandoned-epoch-is-elected",
+        source: "Raft, figure 8",
+        about: "unclean recovery prefers a deposed leader's records to the older ones that its successor has committed",
+        expected: &["isr_covers_high_watermark", "committed_copies_survive"],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "inherited-record-commits-early",
+        source: "Raft, figure 8",
+        about: "a leader commits records from before a skipped leader epoch, and the controller does not know of it",
+        expected: &["isr_covers_high_watermark", "committed_copies_survive"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "rejection-keeps-partition-epoch",
         source: "ReplicationControlManager.validateAlterPartitionData",
         about: "a late AlterPartition request adds a replica to the ISR after its retry was rejected as ineligible",

@@ -126,6 +126,9 @@ fn replica(event: &ReplicaEvent) -> EventText {
         ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. } => {
             detail(partition, format!("receives a fetch from {follower} at offset {fetch_offset}"))
         }
+        ReplicaEvent::IsrProposed { partition, isr, proposed, .. } if isr == proposed => {
+            notable(partition, "proposes to abandon the leader epochs that its log skips".to_owned())
+        }
         ReplicaEvent::IsrProposed { partition, isr, proposed, .. } => {
             notable(partition, format!("proposes ISR {} instead of {}", list(proposed), list(isr)))
         }

@@ -1,3 +1,4 @@
+mod inherited;
 mod isr_changes;
 mod offsets;
 mod read_replica;

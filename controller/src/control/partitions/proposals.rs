@@ -1,13 +1,13 @@
 //! Pure. AlterPartition: validates and commits the ISR changes that leaders propose (KIP-497).
 
-use super::epochs::epoch_bump;
+use super::epochs::{epoch_bump, set_abandoned};
 use super::{is_electable, new_change, push_change, recover_if_lost};
 use crate::control::{brokers::check_epoch, draft::MetadataDraft, sessions::BrokerSessions};
 use metadata::image::{Image, PartitionImage};
 use metadata::record::LeaderRecoveryState;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
-use protocol::internal::{MetadataCheckpoint, with_committed_min_isr};
+use protocol::internal::{MetadataCheckpoint, inherited_epoch, with_committed_min_isr};
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData};
 use protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, WireBrokerId, alter_partition_response as response,
@@ -103,6 +103,10 @@ fn change_isr(
     if state.isr.iter().any(|member| !isr.contains(member) && sessions.may_have_newer_metadata(*member)) {
         return ErrorCode::RequestTimedOut;
     }
+    if let Some(inherited) = inherited_epoch(proposal) {
+        runtime::reachable!("controller: a leader abandons the leader epochs that its log skips");
+        set_abandoned(draft, tp, Some(inherited.next()..state.leader_epoch));
+    }
     let acceptable = |replica| is_electable(&image, state, replica);
     let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
     change.isr = isr;
@@ -149,6 +153,9 @@ fn validate(
     let non_replica = isr.iter().any(|member| !state.replicas.contains(member));
     // The leader check also rejects an empty ISR.
     if duplicate || non_replica || !isr.contains(&sender) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    if inherited_epoch(proposal).is_some_and(|inherited| !(0..leader_epoch.0).contains(&inherited.0)) {
         return Err(ErrorCode::InvalidRequest);
     }
     let recovery = LeaderRecoveryState::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;

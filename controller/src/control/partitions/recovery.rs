@@ -5,8 +5,7 @@
 //! the most records or have been restored from an old backup. The other replicas would then truncate the records that
 //! it is missing.
 //!
-//! Logs are ranked by their last leader epoch and their end offset, and damaged records count as present
-//! (`crates/protocol/src/internal/log_extent.rs`). If only one log ends in a leader epoch that never had a leader, that epoch
+//! [`LogExtent::compare`] ranks the logs. If only one ends in a leader epoch that never had a leader, that epoch
 //! is corrupt, and the log is ranked by its previous epoch. A flipped bit can also give an epoch that had one, so the
 //! runner-up is elected if it [refutes](LogExtent::refutes) the last epoch of the first log. That takes a second report.
 //!
@@ -209,17 +208,8 @@ fn most_complete(
     // restore.
     let is_ahead = |extent: &LogExtent| extent.last_epoch >= Some(state.leader_epoch);
     let is_confirmed = reported.clone().filter(|(_, extent, _)| is_ahead(extent)).count() > 1;
-    // A leader commits inherited records without writing in its own epoch (Raft, figure 8). So a deposed leader's later
-    // epoch must not win against them. Only the high watermarks tell them from a backup, or a truncation that was undone.
-    let last_leader = reported.clone().find(|(id, _, is_corrupt)| state.last_known_elr == [*id] && !is_corrupt);
-    let is_abandoned = |log: &LogExtent| {
-        let Some((_, last, _)) = last_leader.filter(|_| state.unclean_epoch.is_none()) else { return false };
-        let shared = log.epochs.iter().position(|(epoch, _)| Some(*epoch) == last.last_epoch);
-        let fork = shared.and_then(|at| log.epochs.get(at + 1));
-        fork.is_some_and(|(_, start)| (log.high_watermark..last.high_watermark).contains(start))
-    };
+    let abandoned = runtime::mutated!("abandoned-epoch-is-elected", state.abandoned_epochs.as_ref(), None);
     let mut corrected: Vec<_> = reported
-        .filter(|(_, log, _)| !is_abandoned(log))
         .map(|(replica, extent, is_corrupt)| {
             let is_epoch_corrupt = is_ahead(extent) && !is_confirmed;
             let last_led = extent.epochs.iter().map(|(epoch, _)| *epoch).rfind(|epoch| *epoch < state.leader_epoch);
@@ -232,8 +222,7 @@ fn most_complete(
     let take_best = || {
         let at = (0..corrected.len()).reduce(|best_at, next_at| {
             let (best, next) = (&corrected[best_at], &corrected[next_at]);
-            let comes_first = !best.1.is_more_complete_than(&next.1) && next.2 > best.2;
-            let is_better = next.1.is_more_complete_than(&best.1) || comes_first;
+            let is_better = next.1.compare(&best.1, abandoned).then(next.2.cmp(&best.2)).is_gt();
             let is_better = runtime::mutated!(
                 "replaced-disk-is-trusted",
                 is_better,
@@ -262,7 +251,7 @@ mod tests {
     use crate::control::operations::ElectLeaders;
     use protocol::error_code::ErrorCode;
     use protocol::ids::{LeaderEpoch, Offset};
-    use protocol::internal::LogExtent;
+    use protocol::internal::{LogExtent, with_inherited_epoch};
     use protocol::messages::ElectLeadersRequest;
 
     /// Crashes and re-registers three brokers in turn, then unfences those in `unfenced`.
@@ -358,24 +347,21 @@ mod tests {
     }
 
     #[test]
-    fn recovery_ignores_uncommitted_epoch_that_last_leader_has_overruled() {
-        // The high watermarks of log 1, which diverges at offset 9, and of the last leader's, and the winner.
-        for (deposed, last, elected) in [(9, 10, 3), (10, 10, 1), (9, 9, 1)] {
-            let mut fixture = crashed(&[], &[1, 2, 3]);
-            leaders_after(&mut fixture, &[(2, (0, 5))]);
-            let (tp, _) = fixture.image.partitions().next().expect("the topic has one partition");
-            let epochs = [(LeaderEpoch(0), Offset(0)), (LeaderEpoch(1), Offset(9))];
-            for (id, at, end, high_watermark) in [(1, 1, 20, deposed), (3, 0, 10, last)] {
-                let log = LogExtent {
-                    last_epoch: Some(epochs[at].0),
-                    end: Offset(end),
-                    epochs: epochs[..=at].to_vec(),
-                    high_watermark: Offset(high_watermark),
-                    batches: Vec::new(),
-                };
-                fixture.report_extent(id, tp, log);
-            }
-            assert_eq!(leader(&fixture), Some(elected), "{deposed} {last}");
+    fn recovery_ignores_records_of_abandoned_epoch_unless_logs_tie() {
+        for (inherited, end, elected) in [(Some(0), 10, 3), (Some(0), 9, 2), (None, 10, 2)] {
+            let mut fixture = Fixture::with_brokers(&[], 3);
+            fixture.topic("orders", &[&[1, 2, 3]], &[]);
+            (1..=2).for_each(|id| fixture.restart(id, 2, None));
+            let (tp, proposal) = fixture.isr_proposal("orders", &[3]);
+            let proposal = with_inherited_epoch(proposal, inherited.map(LeaderEpoch));
+            assert_eq!(fixture.alter_as(3, (tp, proposal)), ErrorCode::None);
+            fixture.restart(3, 2, None);
+            (1..=3).for_each(|id| drop(fixture.send_heartbeat(id)));
+            leaders_after(&mut fixture, &[(1, (0, 5)), (3, (0, end))]);
+            let epochs = vec![(LeaderEpoch(0), Offset(0)), (LeaderEpoch(1), Offset(9))];
+            let log = LogExtent { last_epoch: Some(LeaderEpoch(1)), end: Offset(20), epochs, ..LogExtent::default() };
+            fixture.report_extent(2, tp, log);
+            assert_eq!(leader(&fixture), Some(elected), "{inherited:?} {end}");
         }
     }
 

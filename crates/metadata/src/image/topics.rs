@@ -5,7 +5,7 @@ use crate::record::{LeaderRecoveryState, Record};
 use imbl::OrdMap;
 use protocol::ids::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 /// The controller's state of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +35,10 @@ pub struct PartitionImage {
     /// The leader epoch of the last unclean leader election, if any. A log that ends in an earlier epoch may have
     /// acknowledged records that no later leader has.
     pub unclean_epoch: Option<LeaderEpoch>,
+    /// The latest leader epochs of which a leader had no records when it committed earlier ones
+    /// (`broker/src/partition/state/inherited.rs`). A snapshot has them after its body.
+    #[serde(skip)]
+    pub abandoned_epochs: Option<Range<LeaderEpoch>>,
 }
 
 impl PartitionImage {

@@ -3,6 +3,7 @@
 
 use crate::ids::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
+use std::{cmp::Ordering, ops::Range};
 
 /// The maximum number of leader epochs in a [`LogExtent`]. The most recent ones are kept.
 pub const EPOCHS_MAX: usize = 16;
@@ -43,16 +44,30 @@ impl LogExtent {
         batch(other).is_some_and(|(end, _)| end == other.end) && (is_same || is_committed)
     }
 
-    /// Returns whether this log has more committed records than `other`.
+    /// Returns `Greater` if this log is more complete than `other`. A log that has all committed records is more complete
+    /// than one that does not, until an unclean election.
     ///
-    /// The log whose last record has the higher leader epoch contains all committed records of the other log, and more.
-    /// A log that retention has emptied has no last leader epoch. In that case, or if the epochs are equal, the end
-    /// offsets decide. Damaged records count as present, because any other replica can replace them after the election.
-    pub fn is_more_complete_than(&self, other: &Self) -> bool {
-        match (self.last_epoch, other.last_epoch) {
-            (Some(own), Some(others)) if own != others => own > others,
-            _ => self.end > other.end,
-        }
+    /// The leader epochs of the last records decide, and then the end offsets. A log that retention has emptied has only
+    /// the latter. Records of `abandoned` epochs only break a tie (`broker/src/partition/state/inherited.rs`). Damaged
+    /// records count as present, because any other replica can replace them after the election.
+    pub fn compare(&self, other: &Self, abandoned: Option<&Range<LeaderEpoch>>) -> Ordering {
+        let without = |abandoned| match (self.end_without(abandoned), other.end_without(abandoned)) {
+            ((Some(own), _), (Some(others), _)) if own != others => own.cmp(&others),
+            ((_, own), (_, others)) => own.cmp(&others),
+        };
+        without(abandoned).then(without(None))
+    }
+
+    /// Returns the last leader epoch and the end offset, without the records of `abandoned` epochs that end the log.
+    fn end_without(&self, abandoned: Option<&Range<LeaderEpoch>>) -> (Option<LeaderEpoch>, Offset) {
+        let Some(abandoned) = abandoned.filter(|epochs| self.last_epoch.is_some_and(|last| epochs.contains(&last)))
+        else {
+            return (self.last_epoch, self.end);
+        };
+        let last_kept = self.epochs.windows(2).rfind(|pair| pair[0].0 < abandoned.start);
+        // Only committed records are deleted, so a first epoch above the high watermark means that the list is cut short.
+        let deleted_below = self.epochs.first().map_or(self.end, |(_, start)| *start).min(self.high_watermark);
+        last_kept.map_or((None, deleted_below), |pair| (Some(pair[0].0), pair[1].1))
     }
 }
 
@@ -98,15 +113,24 @@ mod tests {
     }
 
     #[test]
+    fn log_that_starts_in_abandoned_epoch_counts_up_to_its_committed_start() {
+        let compare = |high_watermark, other_end| {
+            let deposed = LogExtent { high_watermark: Offset(high_watermark), ..log(&[(1, 9)], 20) };
+            deposed.compare(&log(&[(0, 0)], other_end), Some(&(LeaderEpoch(1)..LeaderEpoch(2))))
+        };
+        assert!(compare(9, 9).is_gt() && compare(20, 10).is_lt() && compare(5, 6).is_lt());
+    }
+
+    #[test]
     fn higher_leader_epoch_wins_over_longer_log() {
         let (newer, longer) = (log(&[(0, 0), (3, 100)], 101), log(&[(0, 0), (2, 90)], 500));
-        assert!(newer.is_more_complete_than(&longer) && !longer.is_more_complete_than(&newer));
+        assert!(newer.compare(&longer, None).is_gt() && longer.compare(&newer, None).is_lt());
     }
 
     #[test]
     fn log_with_more_records_wins_when_leader_epochs_are_equal() {
-        assert!(log(&[(1, 0)], 900).is_more_complete_than(&log(&[(1, 0)], 894)));
-        assert!(!log(&[(1, 0)], 900).is_more_complete_than(&log(&[(1, 0)], 900)));
-        assert!(log(&[], 30).is_more_complete_than(&log(&[(0, 0)], 10)), "retention has emptied the longer log");
+        assert!(log(&[(1, 0)], 900).compare(&log(&[(1, 0)], 894), None).is_gt());
+        assert!(log(&[(1, 0)], 900).compare(&log(&[(1, 0)], 900), None).is_eq());
+        assert!(log(&[], 30).compare(&log(&[(0, 0)], 10), None).is_gt(), "retention has emptied the longer log");
     }
 }
