@@ -426,11 +426,7 @@ impl LogCompaction {
             recovery::remove_if_present(&self.disk, &format!("{}{CLEANED_SUFFIX}", segment.path("log")))?;
             return Ok(None);
         }
-        if segment.end_offset < last.end_offset {
-            segment.gap_index.index_last();
-        }
-        let indexes = segment.close_with_suffix(&self.disk, CLEANED_SUFFIX)?;
-        segment.end_offset = last.end_offset;
+        let indexes = segment.close(&self.disk, last.end_offset, CLEANED_SUFFIX)?;
         Ok(Some(CleanedSegment {
             segment,
             replaced: group.iter().map(|source| source.base_offset).collect(),

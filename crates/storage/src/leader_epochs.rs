@@ -117,11 +117,6 @@ impl LeaderEpochs {
         changed
     }
 
-    /// Removes all entries.
-    pub fn clear(&mut self) {
-        self.entries.clear();
-    }
-
     /// Returns the contents of `leader-epoch-checkpoint`.
     pub fn encode(&self) -> String {
         let Some(first) = self.entries.first() else { return "0\n0\n".to_owned() };

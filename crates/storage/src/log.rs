@@ -313,7 +313,7 @@ impl Log {
     fn open_next_segment(&mut self, now: WallMillis) -> Result<(), LogError> {
         let base_offset = self.log_end_offset();
         let disk = self.disk.clone();
-        let indexes = self.active_mut().close(&disk)?;
+        let indexes = self.active_mut().close(&disk, base_offset, "")?;
         indexes.into_iter().for_each(|file| self.durability.register_aux_file(base_offset, file));
         self.write_snapshot()?;
         let segment = Segment::open(&disk, &self.directory, base_offset, OpenMode::CreateNew, now)?;

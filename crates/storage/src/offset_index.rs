@@ -32,13 +32,6 @@ impl IndexEntry for OffsetEntry {
     }
 }
 
-/// An index entry with its absolute offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OffsetPosition {
-    pub offset: Offset,
-    pub position: u64,
-}
-
 /// The offset index of one segment.
 pub(crate) type OffsetIndex = Index<OffsetEntry>;
 
@@ -53,15 +46,6 @@ impl OffsetIndex {
     pub fn positions(&self) -> Option<Vec<u64>> {
         let Entries::Memory(entries) = &self.entries else { return None };
         Some(entries.iter().map(|entry| u64::from(entry.position)).collect())
-    }
-
-    /// Returns the last entry: a batch's last offset and its position.
-    pub fn last(&self) -> io::Result<Option<OffsetPosition>> {
-        let last = self.last_entry()?;
-        Ok(last.map(|entry| OffsetPosition {
-            offset: self.base_offset.plus(i64::from(entry.relative_offset)),
-            position: u64::from(entry.position),
-        }))
     }
 
     /// Adds an entry for the batch that starts at `position` and ends with `last_offset`.

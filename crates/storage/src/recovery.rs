@@ -494,11 +494,9 @@ impl LogLoader {
             if !is_open || !self.is_contiguous(&segment, end_offset)? {
                 runtime::reachable!("log recovery rebuilt an index of a closed segment");
                 tracing::warn!(path = segment.path("index"), "index is missing or corrupt: rebuilding it");
-                let size = segment.file.len().map_err(|error| LogError::io("measure", segment.path("log"), error))?;
-                segment.size = size;
                 segment.rebuild_indexes(self.config.index_interval_bytes)?;
                 if !self.is_contiguous(&segment, end_offset)? {
-                    return Err(corrupt(segment.stem(), size, "the segment does not end where the next one starts"));
+                    return Err(segment.corrupt(segment.size, "the segment does not end where the next one starts"));
                 }
                 self.open_transaction_index(&mut segment)?;
                 self.close_segment(&mut segment, end_offset)?;
@@ -513,13 +511,9 @@ impl LogLoader {
 
     /// Closes a segment that ends at `end_offset`, the base offset of the next one, and writes its index files.
     fn close_segment(&mut self, segment: &mut Segment, end_offset: Offset) -> Result<(), LogError> {
-        if segment.end_offset < end_offset {
-            segment.gap_index.index_last();
-        }
-        let files = segment.close(&self.disk)?;
+        let files = segment.close(&self.disk, end_offset, "")?;
         self.unsynced.extend(files.into_iter().map(|file| (end_offset, file)));
         self.dir_changed = true;
-        segment.end_offset = end_offset;
         Ok(())
     }
 

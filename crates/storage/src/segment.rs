@@ -35,7 +35,7 @@ const HARD_LIMIT_BYTES_MIN: u64 = 32 << 20;
 /// The number of bytes at the end of a segment whose batches are compared with the time index when it is opened.
 const TAIL_BYTES: u64 = 32 << 10;
 
-/// The offset range and the file range of a batch.
+/// The offset range and the file range of a batch, or of consecutive ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchSpan {
     pub base_offset: Offset,
@@ -193,8 +193,14 @@ impl Segment {
         [self.gap_index.last_batch_checksum().unwrap_or(0), self.end_offset.0 as u32]
     }
 
-    fn corrupt(&self, position: u64, reason: impl ToString) -> LogError {
+    pub fn corrupt(&self, position: u64, reason: impl ToString) -> LogError {
         corrupt(&self.stem, position, reason)
+    }
+
+    /// Fails if the batch at `position` starts below `expected`.
+    fn check_order(&self, header: &BatchHeader, position: u64, expected: Offset) -> Result<(), LogError> {
+        let reason = || format!("base offset is {}, expected at least {expected}", header.base_offset);
+        if header.base_offset < expected { Err(self.corrupt(position, reason())) } else { Ok(()) }
     }
 
     /// Indexes a batch that was written at the end of the file, and advances the size and the end offset past it.
@@ -315,13 +321,7 @@ impl Segment {
         let mut headers = self.headers(position, self.size);
         let mut previous: Option<BatchSpan> = None;
         while let Some((header, position)) = headers.next()? {
-            let expected = previous.map_or(self.base_offset, |previous| previous.next_offset);
-            if header.base_offset < expected {
-                return Err(self.corrupt(
-                    position,
-                    format!("base offset is {}, expected at least {expected}", header.base_offset),
-                ));
-            }
+            self.check_order(&header, position, previous.map_or(self.base_offset, |previous| previous.next_offset))?;
             let span = BatchSpan::new(&header, position);
             if header.last_offset() >= offset {
                 return Ok(BatchLookup { span: Some(span), previous });
@@ -353,10 +353,9 @@ impl Segment {
         let mut found = from;
         let mut headers = self.headers(from.position, self.size);
         while let Some((header, position)) = headers.next()? {
-            found = BatchBoundary { position, offset: header.base_offset };
             let end = position + header.size() as u64;
             if end > limit {
-                return Ok(found);
+                return Ok(BatchBoundary { position, offset: header.base_offset });
             }
             found = BatchBoundary { position: end, offset: header.next_offset() };
         }
@@ -462,12 +461,7 @@ impl Segment {
         self.reset();
         while let Some((header, position)) = headers.next()? {
             gap_entries.check(&header, position).map_err(|reason| self.corrupt(position, reason))?;
-            if header.base_offset < self.end_offset {
-                return Err(self.corrupt(
-                    position,
-                    format!("base offset is {}, expected at least {}", header.base_offset, self.end_offset),
-                ));
-            }
+            self.check_order(&header, position, self.end_offset)?;
             if !self.can_index(header.last_offset()) {
                 return Err(self.corrupt(
                     position,
@@ -480,14 +474,16 @@ impl Segment {
     }
 
     /// Determines the end offset and the largest timestamp by scanning from the last index entries.
-    pub fn scan_tail(&mut self, end: u64, gaps: bool) -> Result<(), LogError> {
-        let indexed = self.offset_index.last().map_err(|error| LogError::io("read", self.path("index"), error))?;
-        let from = indexed.map_or(0, |last| last.position);
+    pub fn scan_tail(&mut self, gaps: bool) -> Result<(), LogError> {
+        let indexed =
+            self.offset_index.last_entry().map_err(|error| LogError::io("read", self.path("index"), error))?;
+        let from = indexed.map_or(0, |last| u64::from(last.position));
+        let indexed = indexed.map(|last| self.base_offset.plus(last.relative_offset.into()));
         let mut end_offset = self.base_offset;
-        let mut headers = self.headers(from, end);
+        let mut headers = self.headers(from, self.size);
         let mut tail = VecDeque::new();
         while let Some((header, position)) = headers.next()? {
-            let indexed = indexed.is_none_or(|last| position != last.position || header.last_offset() == last.offset);
+            let indexed = indexed.is_none_or(|last| position != from || header.last_offset() == last);
             let is_gap = header.base_offset > end_offset && (position == 0 || !tail.is_empty());
             if header.base_offset < end_offset || is_gap && !gaps || !indexed || !self.can_index(header.last_offset()) {
                 return Err(self.corrupt(
@@ -501,10 +497,10 @@ impl Segment {
             tail.push_back(BatchSpan::new(&header, position));
             end_offset = header.next_offset();
         }
-        let first = if end > 0 { self.headers(0, end).next()? } else { None };
+        let first = self.headers(0, self.size).next()?;
         self.first_timestamp = first.map(|(header, _)| header.max_timestamp);
-        (self.end_offset, self.size, self.recent) = (end_offset, end, tail);
-        self.bytes_since_index = end - from;
+        (self.end_offset, self.recent) = (end_offset, tail);
+        self.bytes_since_index = self.size - from;
         self.recompute_largest()
     }
 }

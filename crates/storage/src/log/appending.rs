@@ -49,13 +49,8 @@ impl Log {
         });
         if let AppendDecision::Duplicate(original) = self.producers.check(source, with_markers)? {
             runtime::reachable!("the log detected a duplicate batch");
-            return Ok(LogAppendInfo {
-                base_offset: original.first_offset(),
-                last_offset: original.last_offset,
-                log_append_time: self.log_append_time(original.timestamp),
-                log_start_offset: self.log_start_offset,
-                duplicate: true,
-            });
+            let info = self.append_info(original.first_offset(), self.log_append_time(original.timestamp));
+            return Ok(LogAppendInfo { last_offset: original.last_offset, duplicate: true, ..info });
         }
         self.check_fits(batches.len())?;
         let base_offset = self.log_end_offset();
@@ -74,24 +69,12 @@ impl Log {
         let last_offset = offset.plus(-1);
         self.roll_if_full(batches.len(), last_offset, largest, now)?;
         let adopted = self.adopt_epoch(leader_epoch, base_offset);
-        self.write(batches, offset)?;
-        let mut at = 0;
-        for header in headers {
-            let patched = BatchHeader::parse(&batches[at..]).expect("a patched header remains valid");
-            self.on_batch_written(&patched, &batches[at..], AppendOrigin::Leader);
-            at += header.size();
-        }
+        self.write(batches, offset, AppendOrigin::Leader)?;
         if adopted {
             self.emit_epochs();
         }
         self.assert_invariants();
-        Ok(LogAppendInfo {
-            base_offset,
-            last_offset,
-            log_append_time,
-            log_start_offset: self.log_start_offset,
-            duplicate: false,
-        })
+        Ok(self.append_info(base_offset, log_append_time))
     }
 
     /// Validates and appends the leader's batches, keeping their offsets and epochs. Ignores a partial last batch.
@@ -121,7 +104,6 @@ impl Log {
             }
             let (count, size) = batches_that_fit(rest, self.active(), self.config.segment_bytes);
             let mut has_gap = false;
-            let written = &batches[at..at + size];
             for header in &rest[..count] {
                 // If the leader lost records, their epoch is unknown. The new epoch starts at the beginning of the gap,
                 // so that a follower of this log truncates any records of an earlier epoch that it has there.
@@ -134,12 +116,7 @@ impl Log {
                 let marked = self.mark_gap_in_active_segment();
                 self.offline_on_error(marked)?;
             }
-            self.write(written, rest[count - 1].last_offset().plus(1))?;
-            let mut within = 0;
-            for header in &rest[..count] {
-                self.on_batch_written(header, &written[within..], AppendOrigin::Follower);
-                within += header.size();
-            }
+            self.write(&batches[at..at + size], end, AppendOrigin::Follower)?;
             rest = &rest[count..];
             at += size;
         }
@@ -147,13 +124,13 @@ impl Log {
             self.emit_epochs();
         }
         self.assert_invariants();
-        Ok(LogAppendInfo {
-            base_offset,
-            last_offset: self.log_end_offset().plus(-1),
-            log_append_time: None,
-            log_start_offset: self.log_start_offset,
-            duplicate: false,
-        })
+        Ok(self.append_info(base_offset, None))
+    }
+
+    /// Returns the result of appending the batches from `base_offset` to the end of the log.
+    fn append_info(&self, base_offset: Offset, log_append_time: Option<WallMillis>) -> LogAppendInfo {
+        let (last_offset, log_start_offset) = (self.log_end_offset().plus(-1), self.log_start_offset);
+        LogAppendInfo { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false }
     }
 
     /// Checks that the leader epochs of the leader's batches, which no CRC covers, never decrease.
@@ -200,13 +177,18 @@ impl Log {
         is_new
     }
 
-    /// Writes batches that end at offset `end` to the active segment. Any failure takes the log offline.
-    fn write(&mut self, bytes: &[u8], end: Offset) -> Result<(), LogError> {
+    /// Writes and records whole batches that end at offset `end`. Any failure takes the log offline.
+    fn write(&mut self, mut bytes: &[u8], end: Offset, origin: AppendOrigin) -> Result<(), LogError> {
         let active = self.active();
         let position = active.file.append(bytes).map_err(|error| LogError::io("append to", active.path("log"), error));
         let position = position.inspect_err(|error| self.durability.fail(error, end))?;
         assert_eq!(position, active.size, "{} ends with its last batch", active.path("log"));
         self.active_mut().verified.on_append(position, runtime::time::now().as_millis());
+        while !bytes.is_empty() {
+            let header = BatchHeader::parse(bytes).expect("the batches were validated");
+            self.on_batch_written(&header, bytes, origin);
+            bytes = &bytes[header.size()..];
+        }
         Ok(())
     }
 

@@ -97,14 +97,8 @@ impl LogSlice {
         let mut valid = BatchBoundary { position: self.slice.position, offset: self.base_offset };
         self.check_against(expected, &mut valid).map_err(|error| {
             let slice = FileSlice { length: valid.position - self.slice.position, ..self.slice.clone() };
-            let prefix = (error.is_corruption() && !slice.is_empty()).then_some(Self {
-                slice,
-                base_offset: self.base_offset,
-                next_offset: valid.offset,
-                ends_segment: false,
-                stem: self.stem.clone(),
-                expected: None,
-            });
+            let prefix = Self { slice, next_offset: valid.offset, ends_segment: false, expected: None, ..self.clone() };
+            let prefix = (error.is_corruption() && !prefix.slice.is_empty()).then_some(prefix);
             Box::new(InvalidSlice { error, prefix })
         })
     }
@@ -305,20 +299,10 @@ impl Log {
             let boundary = segment.boundary_below(&start, start.position + max_bytes)?;
             (boundary.position, boundary.offset.max(start.next_offset))
         };
-        let next_offset = next_offset.min(bound);
-        let slice = FileSlice { file: segment.file.clone(), position: start.position, length: end - start.position };
-        let base_offset = start.base_offset;
-        let is_recent = before.is_none() && is_verified(segment, &slice);
-        let expected =
-            (!is_recent).then(|| self.expected(segment, base_offset..next_offset, start.position..end, before));
-        Ok(LogSlice {
-            slice,
-            base_offset,
-            next_offset,
-            ends_segment: end == segment.size,
-            stem: segment.stem().clone(),
-            expected,
-        })
+        let span = BatchSpan { next_offset: next_offset.min(bound), end, ..start };
+        let found = slice_of(segment, span);
+        let is_recent = before.is_none() && is_verified(segment, &found.slice);
+        Ok(LogSlice { expected: (!is_recent).then(|| self.expected(segment, span, before)), ..found })
     }
 
     /// Reads only the batch that contains `from`, if it ends below `bound`. Unlike [`Self::read`] it scans no later
@@ -333,33 +317,23 @@ impl Log {
     /// Reads the batch that [`Self::first_batch`] finds.
     pub(super) fn read_first(&self, offsets: Range<Offset>) -> Result<Option<LogSlice>, LogError> {
         let found = self.first_batch(offsets)?;
-        Ok(found.map(|(segment, BatchSpan { base_offset, next_offset, position, end }, before)| LogSlice {
-            slice: FileSlice { file: segment.file.clone(), position, length: end - position },
-            base_offset,
-            next_offset,
-            ends_segment: end == segment.size,
-            stem: segment.stem().clone(),
-            expected: Some(self.expected(segment, base_offset..next_offset, position..end, before)),
+        Ok(found.map(|(segment, span, before)| LogSlice {
+            expected: Some(self.expected(segment, span, before)),
+            ..slice_of(segment, span)
         }))
     }
 
-    fn expected(
-        &self,
-        segment: &Segment,
-        offsets: Range<Offset>,
-        positions: Range<u64>,
-        before: Option<PreviousBatch>,
-    ) -> Box<SliceMetadata> {
+    fn expected(&self, segment: &Segment, span: BatchSpan, before: Option<PreviousBatch>) -> Box<SliceMetadata> {
         let entries = self.epochs.entries();
-        let first = entries.partition_point(|entry| entry.start_offset <= offsets.start).saturating_sub(1);
-        let after = entries.partition_point(|entry| entry.start_offset < offsets.end);
+        let first = entries.partition_point(|entry| entry.start_offset <= span.base_offset).saturating_sub(1);
+        let after = entries.partition_point(|entry| entry.start_offset < span.next_offset);
         let epochs = entries[first.min(after)..after].to_vec();
-        let end = segment.intact_end(positions.start);
+        let end = segment.intact_end(span.position);
         Box::new(SliceMetadata {
             end,
             epochs,
             has_gaps: self.gaps,
-            gap_index: segment.gap_index.slice(positions),
+            gap_index: segment.gap_index.slice(span.position..span.end),
             before,
         })
     }
@@ -401,19 +375,17 @@ impl Log {
             before.as_ref().map_or(Ok(()), PreviousBatch::check)?;
             return Ok(None);
         }
-        let path = self.segments[at].path("log");
-        Err(LogError::Corrupt { path, position: 0, reason: format!("offset {offset} not found in the segment") })
+        Err(self.segments[at].corrupt(0, format!("offset {offset} not found in the segment")))
     }
 }
 
+/// Returns the batches in `span`, as a slice that needs no verification.
+fn slice_of(segment: &Segment, BatchSpan { base_offset, next_offset, position, end }: BatchSpan) -> LogSlice {
+    let slice = FileSlice { file: segment.file.clone(), position, length: end - position };
+    let ends_segment = position < end && end == segment.size;
+    LogSlice { slice, base_offset, next_offset, ends_segment, stem: segment.stem().clone(), expected: None }
+}
+
 fn empty(segment: &Segment, from: Offset) -> LogSlice {
-    let slice = FileSlice { file: segment.file.clone(), position: segment.size, length: 0 };
-    LogSlice {
-        slice,
-        base_offset: from,
-        next_offset: from,
-        ends_segment: false,
-        stem: segment.stem().clone(),
-        expected: None,
-    }
+    slice_of(segment, BatchSpan { base_offset: from, next_offset: from, position: segment.size, end: segment.size })
 }

@@ -198,7 +198,7 @@ impl Log {
         self.remove_segments(self.segments.iter().map(|segment| segment.base_offset).collect())?;
         self.segments = vec![Segment::open(&self.disk, &self.directory, offset, OpenMode::CreateNew, now)?];
         (self.log_start_offset, self.is_read_only) = (offset, false);
-        self.epochs.clear();
+        self.epochs.truncate_from_end(Offset::ZERO);
         self.unconfirmed_batch = None;
         self.producers = ProducerState::new(offset);
         self.store_epochs();

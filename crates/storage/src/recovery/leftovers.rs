@@ -76,11 +76,6 @@ impl LogLoader {
                     remove_if_present(&self.disk, &path)?;
                     self.dir_changed = true;
                 }
-                ("missing", _) => {
-                    let reason =
-                        "an earlier version has removed damaged records here; delete this file to do without them";
-                    return Err(LogError::Malformed { path, reason: reason.to_owned() });
-                }
                 _ => {}
             }
         }

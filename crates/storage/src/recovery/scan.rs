@@ -18,7 +18,7 @@ use crate::{
     markers::Marker,
     offset_index::OffsetIndex,
     scanner::{BatchConstraints, Found, SegmentFacts, SegmentScanner},
-    segment::{Damage, Segment, corrupt},
+    segment::{Damage, Segment},
     transaction_index::TXN_CHECKSUM,
 };
 use protocol::{
@@ -193,11 +193,7 @@ impl LogLoader {
                 }
             };
             if segment.size == 0 && is_legacy_message(scanner.bytes(0..size.min(LEGACY_BYTES_MAX)).map_err(failed)?) {
-                return Err(corrupt(
-                    segment.stem(),
-                    0,
-                    "the message format is from before Kafka 0.11 and is not supported",
-                ));
+                return Err(segment.corrupt(0, "the message format is from before Kafka 0.11 and is not supported"));
             }
             let ends_log = next.is_none() && damage.positions.end == size;
             if self.is_torn(&mut scanner, &mut damage, ends_log).map_err(failed)? {

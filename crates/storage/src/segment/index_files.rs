@@ -12,13 +12,12 @@ use runtime::disk::{Disk, File};
 use std::collections::VecDeque;
 
 impl Segment {
-    /// Closes the segment to appends and writes its indexes. Returns the index files for the caller to fsync.
-    pub fn close(&mut self, disk: &Disk) -> Result<Vec<File>, LogError> {
-        self.close_with_suffix(disk, "")
-    }
-
-    /// Like [`Self::close`], but the index file names carry `suffix` until the caller renames them.
-    pub fn close_with_suffix(&mut self, disk: &Disk, suffix: &str) -> Result<Vec<File>, LogError> {
+    /// Closes the segment, which the one at `next` follows, and writes its indexes. Returns the index files for the
+    /// caller to fsync. Their names carry `suffix` until the caller renames them.
+    pub fn close(&mut self, disk: &Disk, next: Offset, suffix: &str) -> Result<Vec<File>, LogError> {
+        if self.end_offset < next {
+            self.gap_index.index_last();
+        }
         let identity = self.identity();
         let stored_transactions = self.transaction_index.store(disk, (&self.stem, suffix), identity)?;
         self.time_index.append(self.largest);
@@ -28,6 +27,7 @@ impl Segment {
         let stored_gaps = self.gap_index.store(disk, &path)?;
         self.recent = VecDeque::new();
         self.verified.on_evicted();
+        self.end_offset = next;
         Ok([stored, stored_times].into_iter().chain(stored_gaps).chain(stored_transactions).collect())
     }
 
@@ -64,7 +64,7 @@ impl Segment {
         })?;
         let (Some(offset_index), Some(time_index)) = (offsets, times) else { return Ok(false) };
         (self.offset_index, self.time_index) = (offset_index, time_index);
-        let scanned = self.scan_tail(end, gaps);
+        let scanned = self.scan_tail(gaps);
         if is_closed {
             self.recent = VecDeque::new();
         }
