@@ -159,6 +159,8 @@ pub(crate) async fn open(
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
     }
     if has_lost_start && log.unconfirmed_batch.is_none() {
+        // A log without batches has no leader epochs, and needs the file too.
+        log.store_epochs();
         log.sync_epochs().await.or_else(|error| if log.is_offline() { Err(error) } else { Ok(()) })?;
     }
     runtime::sometimes!(truncated_bytes > 0, "log recovery truncated a torn tail");

@@ -419,6 +419,21 @@ fn missing_first_segment_is_damage_unless_log_start_offset_has_passed_it() {
 }
 
 #[test]
+fn empty_log_keeps_its_start_when_checkpoints_are_lost_one_after_the_other() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, tiny_config()).await;
+        log.truncate_fully_and_start_at(Offset(14)).expect("disk is healthy").await.expect("disk is healthy");
+        log.recovery_point_stored(Offset(14));
+        close(log).await;
+        assert!(device.corrupt(&format!("{DIRECTORY}/leader-epoch-checkpoint"), FileCorruption::Remove));
+        for start in [14, 0] {
+            let opened = Log::open_from(&disk, DIRECTORY, tiny_config(), (CHECK_ALL, Offset(start)), NOW).await;
+            assert_eq!(opened.expect("log should open").log_start_offset(), Offset(14));
+        }
+    });
+}
+
+#[test]
 fn first_segment_that_kafka_has_deleted_from_log_of_gregor_is_no_damage() {
     simulated(1, |disk, device| async move {
         write_log(&disk).await;
