@@ -2,6 +2,7 @@
 //!
 //! The reader trusts only the file size.
 
+use protocol::ids::Offset;
 use protocol::record_batch::{BatchError, BatchHeader, HEADER_BYTES, IncrementalCrc};
 use runtime::disk::File;
 use std::{io, ops::Range};
@@ -58,11 +59,12 @@ impl BatchReader {
         Ok(&self.bytes[(positions.start - self.at) as usize..(positions.end - self.at) as usize])
     }
 
-    /// Returns whether the file ends or a header can be parsed at `position`, without moving the buffer there.
-    pub fn is_boundary(&self, position: u64) -> io::Result<bool> {
+    /// Returns whether the file ends at `position`, or has a header or the base offset `next` there. Keeps the buffer.
+    pub fn is_boundary(&self, position: u64, next: Offset) -> io::Result<bool> {
         let mut bytes = [0; HEADER_BYTES];
         let read = self.file.read_at(&mut bytes, position)?;
-        Ok(position == self.size || BatchHeader::parse(&bytes[..read]).is_ok())
+        let has_offset = bytes[..read].starts_with(&next.0.to_be_bytes());
+        Ok(position == self.size || has_offset || BatchHeader::parse(&bytes[..read]).is_ok())
     }
 
     /// Checks the CRC of the batch at `position` without loading all of it into memory.

@@ -19,12 +19,14 @@ use protocol::{
 };
 use runtime::disk::File;
 use std::{io, iter::once, ops::Range};
-use validation::{flipped_byte, validate_header};
+use validation::{flipped_bit, validate_header};
 
 /// The read size of a scan, in bytes.
 const SCAN_BYTES: usize = 1 << 20;
 /// The position of the length field in a batch. It counts the bytes after it.
 const LENGTH_AT: Range<usize> = 8..12;
+/// The position of the last offset delta in a batch.
+const LAST_OFFSET_DELTA_AT: Range<u64> = 23..27;
 /// The smallest unit that a disk writes or loses.
 const SECTOR_BYTES: u64 = 512;
 /// The largest batch that is tested for a single flipped bit. In a larger one, too many other errors look like that.
@@ -110,10 +112,15 @@ impl SegmentScanner {
         let (mut from, mut end, first) = (damage.positions.start, damage.offsets.start, self.facts.expected);
         // The position, and its offset if the header before it shows that.
         let (mut at, mut offset) = (from, Some(end));
+        // Whether single flipped bits explain all batches so far. No producer has then chosen the position or the offset.
+        let mut is_exact = true;
+        let is_near = |stored: Offset, written: Offset| (stored.0 ^ written.0).count_ones() <= 1;
         while at + HEADER_BYTES as u64 <= self.size {
             let allow_gaps = first.allow_gaps || offset.is_none();
             let expected = BatchConstraints { offset: offset.unwrap_or(end), allow_gaps, ..first };
-            let restored = if at == from { self.damaged_header(at)? } else { None };
+            let restored = if at == from || is_exact { self.damaged_header(at)? } else { None };
+            is_exact &= matches!(restored, Some((it, Some(_))) if is_near(it.base_offset, expected.offset));
+            let restored = restored.filter(|_| at == from || is_exact);
             let bytes = self.reader.bytes(at..self.size.min(at + SECTOR_BYTES))?;
             let stored = BatchHeader::parse(bytes).ok().filter(|header| validate_header(header, &expected).is_ok());
             // The records of a batch with a plausible header are not searched. Only the first counts as cut short.
@@ -128,10 +135,9 @@ impl SegmentScanner {
             let count = i64::from(header.last_offset_delta) + 1;
             // If the record count disagrees, the next base offset decides between the two, even with a flipped bit.
             let (by_range, by_count) = (base.plus(count), base.plus(header.record_count.into()));
-            let is_by_range =
-                |next: BatchHeader| next.base_offset != by_count && (next.base_offset.0 ^ by_range.0).count_ones() <= 1;
+            let is_by_range = |next: BatchHeader| next.base_offset != by_count && is_near(next.base_offset, by_range);
             let is_known = by_range == by_count || self.reader.header(next.min(self.size))?.is_ok_and(is_by_range);
-            offset = (count > 0 && is_known).then_some(by_range);
+            offset = (count > 0 && (is_exact || is_known)).then_some(by_range);
             if at > damage.positions.start && epoch == Some(header.leader_epoch) && self.verify(at, &expected)?.is_ok()
             {
                 if from < at && self.is_torn(&Damage { offsets: end..header.base_offset, positions: from..at })? {
@@ -208,7 +214,10 @@ impl SegmentScanner {
         }
         // The next batch is the second source. It counts if it fits the batches before this one.
         let after = position + header.size() as u64;
-        let next = if after == self.size { self.facts.following } else { self.reader.header(after)?.ok() };
+        let mut next = if after == self.size { self.facts.following } else { self.reader.header(after)?.ok() };
+        if next.is_none() && is_offset_known {
+            next = self.damaged_header(after)?.map(|(next, _)| next);
+        }
         let next = next.filter(|next| {
             next.base_offset > expected.offset
                 && Some(next.leader_epoch)
@@ -269,6 +278,7 @@ impl SegmentScanner {
 
     /// Returns the header of an invalid batch with the length that it was written with, or `None` if that is unknown.
     /// If the CRC confirms that at most one bit has flipped, also returns its byte, or 0 if the CRC does not cover it.
+    /// The last offset delta is then the written one too.
     fn damaged_header(&mut self, position: u64) -> io::Result<Option<(BatchHeader, Option<u64>)>> {
         let room = self.size - position;
         let Some(&stored) =
@@ -278,12 +288,15 @@ impl SegmentScanner {
         };
         let parse = |bytes: &[u8]| BatchHeader::parse(bytes).ok().filter(|header| header.size() as u64 <= room);
         let mut as_stored = None;
-        if let Some(header) = parse(&stored) {
+        if let Some(mut header) = parse(&stored) {
             let size = header.size() as u64;
             match self.reader.check_crc(position, &header)? {
                 Err(BatchError::BadCrc { stored, computed }) => {
-                    let flipped = (size <= ONE_BIT_BYTES_MAX).then(|| flipped_byte(stored, computed, size));
-                    as_stored = Some((header, flipped.flatten()));
+                    let flipped = (size <= ONE_BIT_BYTES_MAX).then(|| flipped_bit(stored, computed, size)).flatten();
+                    if let Some((byte, bit)) = flipped.filter(|(byte, _)| LAST_OFFSET_DELTA_AT.contains(byte)) {
+                        header.last_offset_delta ^= 1 << (8 * (LAST_OFFSET_DELTA_AT.end - 1 - byte) + bit);
+                    }
+                    as_stored = Some((header, flipped.map(|(byte, _)| byte)));
                 }
                 _ => return Ok(Some((header, Some(0)))),
             }
@@ -307,7 +320,7 @@ impl SegmentScanner {
         for header in lengths.into_iter().filter_map(with_length) {
             let flipped_bits = (header.batch_length ^ stored_length).count_ones();
             let is_explained = flipped_bits <= 1 && header.batch_length >= stored_length;
-            if (flipped_bits == 0 || self.reader.is_boundary(position + header.size() as u64)?)
+            if (flipped_bits == 0 || self.reader.is_boundary(position + header.size() as u64, header.next_offset())?)
                 && self.reader.check_crc(position, &header)?.is_ok()
                 && (is_explained || self.is_whole(position, &header)?)
             {

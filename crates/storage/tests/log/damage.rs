@@ -283,6 +283,52 @@ fn destroyed_header_keeps_offsets_up_to_last_intact_batch_before_torn_write() {
 }
 
 #[test]
+fn flipped_bits_in_last_three_headers_neither_raise_log_end_nor_cut_intact_batch() {
+    // A byte and a mask: no change, the base offset, length, leader epoch, magic, CRC, last offset delta, a field that
+    // only the CRC depends on, and the record count.
+    const FLIPS: [&[(usize, u8)]; 9] = [
+        &[(0, 0)],
+        &[(1, 64), (6, 2), (7, 2)],
+        &[(8, 128), (11, 4), (11, 32)],
+        &[(15, 1), (15, 4)],
+        &[(16, 1)],
+        &[(18, 1)],
+        &[(25, 2), (26, 1)],
+        &[(40, 1)],
+        &[(60, 1)],
+    ];
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, LogConfig::default()).await;
+        for _ in 0..4 {
+            leader_append(&mut log, plain_batch(2, 0), 1).expect("disk is healthy");
+        }
+        log.flush().await.expect("disk is healthy");
+        let (path, size, flips) = (&segments(&device)[0], log.size() as usize / 4, FLIPS.concat());
+        let mut wrong = Vec::new();
+        for (case, synced) in (0..flips.len().pow(3)).flat_map(|case| [(case, 0), (case, 8)]) {
+            let chosen = [0, 1, 2].map(|digit| flips[case / flips.len().pow(digit) % flips.len()]);
+            let (mut bytes, mut intact_end) = (device.written(path).expect("file should exist"), 2);
+            for (batch, (byte, mask)) in (1..).zip(chosen) {
+                bytes[batch * size + byte] ^= mask;
+                intact_end = if mask == 0 { 2 * batch as i64 + 2 } else { intact_end };
+            }
+            let disk = Disk::simulated(device.copy());
+            disk.open(path, OpenMode::Existing).and_then(|file| file.write_at(&bytes, 0)).expect("disk is healthy");
+            let recovery = RecoveryMode::Unclean { recovery_point: Offset(synced) };
+            let end = open(&disk, LogConfig::default(), recovery).await.expect("log should open").log_end_offset();
+            // An unsynced batch seems to start a leader epoch if the next one does not show the old epoch either.
+            if matches!(chosen, [(15, 4), (15, _), _]) {
+                intact_end = 2;
+            }
+            if !(intact_end.max(synced)..=8).contains(&end.0) {
+                wrong.push((chosen, synced, end.0));
+            }
+        }
+        assert!(wrong.is_empty(), "{} wrong ends: {:?}", wrong.len(), &wrong[..wrong.len().min(40)]);
+    });
+}
+
+#[test]
 fn zeros_of_producer_are_no_torn_write_in_adjacent_batches_with_flipped_bits() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, LogConfig::default()).await;
