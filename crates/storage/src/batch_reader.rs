@@ -18,12 +18,14 @@ pub(crate) struct BatchReader {
     /// The file position of the first byte of `bytes`.
     at: u64,
     bytes: Vec<u8>,
+    /// The bytes that a search may still examine. [`Self::check_crc`] counts them down, and the search enforces them.
+    pub budget: u64,
 }
 
 impl BatchReader {
     /// Creates a reader for the first `size` bytes of `file` that reads `chunk_bytes` bytes at a time.
     pub fn new(file: File, size: u64, chunk_bytes: usize) -> Self {
-        Self { file, size, chunk_bytes, at: 0, bytes: Vec::new() }
+        Self { file, size, chunk_bytes, at: 0, bytes: Vec::new(), budget: u64::MAX }
     }
 
     /// Returns the header of the batch at `position`, or the reason why it is invalid.
@@ -68,7 +70,8 @@ impl BatchReader {
     }
 
     /// Checks the CRC of the batch at `position` without loading all of it into memory.
-    pub fn check_crc(&self, position: u64, header: &BatchHeader) -> io::Result<Result<(), BatchError>> {
+    pub fn check_crc(&mut self, position: u64, header: &BatchHeader) -> io::Result<Result<(), BatchError>> {
+        self.budget = self.budget.saturating_sub(header.size() as u64);
         let (mut at, end) = (position, position + header.size() as u64);
         let (mut crc, mut chunk) = (IncrementalCrc::default(), vec![0; header.size().min(UNCHECKED_BYTES_MAX / 4)]);
         while at < end {

@@ -18,7 +18,7 @@ use protocol::{
     record_batch::{BatchError, BatchHeader, HEADER_BYTES, MAGIC_AT, check_crc, records},
 };
 use runtime::disk::File;
-use std::{io, iter::once, ops::Range};
+use std::{io, iter::once, mem, ops::Range};
 use validation::{flipped_bit, validate_header};
 
 /// The read size of a scan, in bytes.
@@ -115,7 +115,9 @@ impl SegmentScanner {
         // Whether single flipped bits explain all batches so far. No producer has then chosen the position or the offset.
         let mut is_exact = true;
         let is_near = |stored: Offset, written: Offset| (stored.0 ^ written.0).count_ones() <= 1;
-        while at + HEADER_BYTES as u64 <= self.size {
+        // Restoring one length can read the file twice, and a torn write takes up to three attempts.
+        self.reader.budget = (1 << 30) + 16 * (self.size - from);
+        while at + HEADER_BYTES as u64 <= self.size && self.reader.budget > 0 {
             let allow_gaps = first.allow_gaps || offset.is_none();
             let expected = BatchConstraints { offset: offset.unwrap_or(end), allow_gaps, ..first };
             let restored = if at == from || is_exact { self.damaged_header(at)? } else { None };
@@ -146,6 +148,16 @@ impl SegmentScanner {
                 (from, end, offset) = (next, header.next_offset(), Some(header.next_offset()));
             }
             at = next;
+        }
+        // If the budget is spent, every plausible header counts. That takes linear time, and misses no intact batch.
+        let unsearched = if mem::replace(&mut self.reader.budget, u64::MAX) == 0 { from } else { self.size };
+        let expected = BatchConstraints { offset: end, allow_gaps: true, ..first };
+        for at in unsearched..self.size {
+            let Ok(it) = BatchHeader::parse(self.bytes(at..self.size.min(at + SECTOR_BYTES))?) else { continue };
+            let has_epoch = self.facts.epochs.epoch_for(it.base_offset).max(first.last_epoch) == Some(it.leader_epoch);
+            if has_epoch && at + it.size() as u64 <= self.size && validate_header(&it, &expected).is_ok() {
+                end = end.max(it.next_offset());
+            }
         }
         Ok(end)
     }
@@ -218,11 +230,15 @@ impl SegmentScanner {
         if next.is_none() && is_offset_known {
             next = self.damaged_header(after)?.map(|(next, _)| next);
         }
-        let next = next.filter(|next| {
-            next.base_offset > expected.offset
-                && Some(next.leader_epoch)
-                    >= expected.last_epoch.max(listed.filter(|listed| *listed < header.leader_epoch))
-        });
+        let epoch_min = expected.last_epoch.max(listed.filter(|listed| *listed < header.leader_epoch));
+        let fits = |next: &BatchHeader| next.base_offset > expected.offset && Some(next.leader_epoch) >= epoch_min;
+        // Otherwise the one after it stands in, because a raised epoch would cut off all unsynced batches behind it.
+        let needs_other = header.base_offset >= self.facts.synced_below && next.is_some_and(|next| !fits(&next));
+        let unfit = if is_offset_known && needs_other { self.damaged_header(after)? } else { None };
+        if let Some((unfit, Some(_))) = unfit {
+            next = self.reader.header(after + unfit.size() as u64)?.ok();
+        }
+        let next = next.filter(fits);
         if !is_offset_known && next.is_some_and(|next| next.base_offset < header.next_offset()) {
             return Ok(Err(format!("the batch at offset {} overlaps the next one", header.base_offset)));
         }
@@ -278,9 +294,9 @@ impl SegmentScanner {
 
     /// Returns the header of an invalid batch with the length that it was written with, or `None` if that is unknown.
     /// If the CRC confirms that at most one bit has flipped, also returns its byte, or 0 if the CRC does not cover it.
-    /// The last offset delta is then the written one too.
+    /// The last offset delta is then the written one too. Finds nothing once the reader's budget is spent.
     fn damaged_header(&mut self, position: u64) -> io::Result<Option<(BatchHeader, Option<u64>)>> {
-        let room = self.size - position;
+        let room = if self.reader.budget > 0 { self.size - position } else { 0 };
         let Some(&stored) =
             self.bytes(position..position + room.min(HEADER_BYTES as u64))?.first_chunk::<HEADER_BYTES>()
         else {
@@ -312,6 +328,7 @@ impl SegmentScanner {
         if let Some(header) = with_length((HEADER_BYTES - LENGTH_AT.end) as i32) {
             // The batch may also end where the next base offset stands. Only its own CRC decides that.
             let next = header.next_offset().0.to_be_bytes();
+            self.reader.budget = self.reader.budget.saturating_sub(room.min(ONE_BIT_BYTES_MAX));
             let rest = self.bytes(position + LENGTH_AT.end as u64..position + room.min(ONE_BIT_BYTES_MAX))?;
             lengths.extend(rest.windows(8).zip(0..).filter(|(bytes, _)| *bytes == next).map(|(_, at)| at).take(32));
         }

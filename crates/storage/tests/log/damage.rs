@@ -288,7 +288,7 @@ fn flipped_bits_in_last_three_headers_neither_raise_log_end_nor_cut_intact_batch
     // only the CRC depends on, and the record count.
     const FLIPS: [&[(usize, u8)]; 9] = [
         &[(0, 0)],
-        &[(1, 64), (6, 2), (7, 2)],
+        &[(1, 64), (6, 2), (7, 2), (7, 4)],
         &[(8, 128), (11, 4), (11, 32)],
         &[(15, 1), (15, 4)],
         &[(16, 1)],
@@ -316,9 +316,9 @@ fn flipped_bits_in_last_three_headers_neither_raise_log_end_nor_cut_intact_batch
             disk.open(path, OpenMode::Existing).and_then(|file| file.write_at(&bytes, 0)).expect("disk is healthy");
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(synced) };
             let end = open(&disk, LogConfig::default(), recovery).await.expect("log should open").log_end_offset();
-            // An unsynced batch seems to start a leader epoch if the next one does not show the old epoch either.
-            if matches!(chosen, [(15, 4), (15, _), _]) {
-                intact_end = 2;
+            // The epochs 1, 5, 5, 1 are also those of a new leader whose last batch has one flipped bit.
+            if matches!(chosen, [(15, 4), (15, 4), (0, 0)]) {
+                intact_end = 6;
             }
             if !(intact_end.max(synced)..=8).contains(&end.0) {
                 wrong.push((chosen, synced, end.0));
@@ -326,6 +326,35 @@ fn flipped_bits_in_last_three_headers_neither_raise_log_end_nor_cut_intact_batch
         }
         assert!(wrong.is_empty(), "{} wrong ends: {:?}", wrong.len(), &wrong[..wrong.len().min(40)]);
     });
+}
+
+#[test]
+fn search_through_forged_batches_gives_up_without_lowering_log_end() {
+    // Every second forged batch is valid, or few are.
+    for period in [2, 4000] {
+        simulated(1, move |disk, device| async move {
+            let forged = (0..8001).flat_map(|index| {
+                let mut batch = plain_batch(1, 0);
+                batch[..8].copy_from_slice(&i64::to_be_bytes(2 + index));
+                batch[12..16].fill(0);
+                batch[40] ^= u8::from(index % period != 0);
+                batch
+            });
+            let mut log = create(&disk, LogConfig::default()).await;
+            let (small, hostile) = (plain_batch(1, 0), batch_with_value(&Vec::from_iter(forged)));
+            for batch in [small.clone(), hostile, plain_batch(9000, 0), small.clone(), small.clone()] {
+                leader_append(&mut log, batch, 0).expect("disk is healthy");
+            }
+            let path = &segments(&device)[0];
+            let mut bytes = device.written(path).expect("file should exist");
+            bytes[small.len()..][..61].fill(0xa5);
+            // Only a search that has given up counts this batch.
+            *bytes.last_mut().expect("the log has batches") ^= 1;
+            disk.write_atomically(path, &bytes).await.expect("disk is healthy");
+            let log = open(&disk, LogConfig::default(), CHECK_ALL).await.expect("log should open");
+            assert_eq!(log.log_end_offset(), Offset(9004), "period {period}");
+        });
+    }
 }
 
 #[test]
