@@ -1,6 +1,7 @@
-//! Pure. Unclean recovery elects the log that ends in the latest leader epoch, so an inherited record is not safe on the
-//! ISR alone if another epoch has had a leader since (Raft, figure 8). Unless a leader commits it together with a record
-//! of its own, the metadata must first abandon the epochs after its last inherited record, which the ISR must have.
+//! Pure. Unclean recovery elects the log that ends in the latest leader epoch, so an inherited record is not safe on
+//! the ISR alone if another epoch has had a leader since (Raft, figure 8). Unless a leader commits it together with a
+//! record of its own, the metadata must first abandon the epochs after its last inherited record, which the ISR must
+//! have.
 //!
 //! The loss itself takes a later crash of all replicas, which few runs have.
 
