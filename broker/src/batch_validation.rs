@@ -1,8 +1,9 @@
 //! Applies a topic's configuration to a batch that is about to be appended: its limits, timestamps and compression.
 
 use bytes::{Bytes, BytesMut};
-use metadata::config::{TimestampType, TopicConfig};
+use metadata::config::{CompressionType, TimestampType, TopicConfig};
 use protocol::{
+    compression::Compression,
     error_code::ErrorCode,
     ids::WallMillis,
     messages::{Message, ProduceRequest},
@@ -44,12 +45,24 @@ pub(crate) fn validate(
         *records = patched.freeze();
         header = BatchHeader::parse(records)?;
     }
-    match config.codec() {
+    match codec(config) {
         Some((codec, level)) if header.compression() != Some(codec) => {
             *records = recompress(records, codec, level, config.max_message_bytes as usize)?.freeze();
             BatchHeader::parse(records)
         }
         _ => Ok(header),
+    }
+}
+
+/// Returns the topic's codec and its level, if it has levels, or `None` if the topic keeps the producer's codec.
+pub fn codec(config: &TopicConfig) -> Option<(Compression, Option<i32>)> {
+    match config.compression_type {
+        CompressionType::Producer => None,
+        CompressionType::Uncompressed => Some((Compression::None, None)),
+        CompressionType::Gzip => Some((Compression::Gzip, Some(config.compression_gzip_level))),
+        CompressionType::Snappy => Some((Compression::Snappy, None)),
+        CompressionType::Lz4 => Some((Compression::Lz4, None)),
+        CompressionType::Zstd => Some((Compression::Zstd, Some(config.compression_zstd_level))),
     }
 }
 

@@ -23,7 +23,7 @@ pub mod transaction_coordinator;
 mod voter_tracking;
 
 mod auto_creation;
-mod batch_validation;
+pub mod batch_validation;
 mod failure;
 mod forwarding;
 mod handlers;

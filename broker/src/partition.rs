@@ -268,30 +268,7 @@ impl Partition {
                 self.on_isr_committed(&mut replica, &isr);
                 UpdateResult::StillLeader
             }
-            RoleTransition::Elected { leader_epoch, .. } => {
-                if mutated!("follower-removal-fails-produce", was_elected, false) {
-                    replica.continue_leading(leader_epoch);
-                } else {
-                    self.step_down(&mut replica);
-                }
-                if let Err(error) = replica.log.assign_epoch(leader_epoch) {
-                    self.fail(&mut replica, &error);
-                    return UpdateResult::Ignored;
-                }
-                let Replica { state, log, .. } = &mut *replica;
-                state.inherit(|offset| log.epoch_for(offset));
-                // A pending segment removal must be durable, or the log would reject the first append.
-                let durable = if replica.pending_syncs > 0 { replica.log.flush() } else { SyncTask::done() };
-                // Records that were replicated but not flushed must not be committed yet.
-                let flushed_to = replica.log.recovery_point();
-                drop(self.flush_if_needed(&mut replica, flushed_to));
-                UpdateResult::Elected(PendingElection {
-                    partition: self.clone(),
-                    leader_epoch,
-                    durable,
-                    directory: self.directory(),
-                })
-            }
+            RoleTransition::Elected { leader_epoch, .. } => self.on_elected(&mut replica, leader_epoch, was_elected),
             RoleTransition::Follows { new_epoch, leader } => {
                 let leader_epoch = replica.state.leader_epoch();
                 if new_epoch {
@@ -307,6 +284,37 @@ impl Partition {
                 UpdateResult::Follows { new_epoch, leader_epoch, leader }
             }
         }
+    }
+
+    /// Starts a leader epoch. `was_elected` says whether this replica was elected in the last one that it knew.
+    fn on_elected(
+        self: &Arc<Self>,
+        replica: &mut LockGuard<'_, Replica>,
+        leader_epoch: LeaderEpoch,
+        was_elected: bool,
+    ) -> UpdateResult {
+        if mutated!("follower-removal-fails-produce", was_elected, false) {
+            replica.continue_leading(leader_epoch);
+        } else {
+            self.step_down(replica);
+        }
+        if let Err(error) = replica.log.assign_epoch(leader_epoch) {
+            self.fail(replica, &error);
+            return UpdateResult::Ignored;
+        }
+        let Replica { state, log, .. } = &mut **replica;
+        state.inherit(|offset| log.epoch_for(offset));
+        // A pending segment removal must be durable, or the log would reject the first append.
+        let durable = if replica.pending_syncs > 0 { replica.log.flush() } else { SyncTask::done() };
+        // Records that were replicated but not flushed must not be committed yet.
+        let flushed_to = replica.log.recovery_point();
+        drop(self.flush_if_needed(replica, flushed_to));
+        UpdateResult::Elected(PendingElection {
+            partition: self.clone(),
+            leader_epoch,
+            durable,
+            directory: self.directory(),
+        })
     }
 
     /// Applies the AlterPartition response to a proposal. Returns the proposal if it must be retried.
@@ -403,6 +411,7 @@ impl Partition {
         let newest = epochs[epochs.len().saturating_sub(EPOCHS_MAX)..].iter();
         LogExtent {
             last_epoch: log.epoch_for(end.plus(-1)),
+            is_last_epoch_confirmed: log.unconfirmed_batch().is_none(),
             end,
             epochs: newest.map(|entry| (entry.leader_epoch, entry.start_offset)).collect(),
             high_watermark: state.high_watermark(),

@@ -397,7 +397,7 @@ impl Recording {
                 };
                 self.add(at, SIMULATOR, what);
             }
-            Record::AbandonedEpochs { topic_id, partition, epochs: Some(epochs) } if !epochs.is_empty() => {
+            Record::AbandonedEpochs { topic_id, partition, epochs } if !epochs.is_empty() => {
                 let what = RecordedEvent::Observed {
                     event: "epochs-abandoned".into(),
                     partition: Some(self.name(TopicPartition { topic_id: *topic_id, partition: *partition }, ledger)),

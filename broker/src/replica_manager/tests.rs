@@ -270,9 +270,10 @@ fn leader_commits_nothing_when_one_update_lowers_min_isr_and_moves_leadership() 
         fixture.publish(&[min_insync_replicas(2)]);
         fixture.publish(&[leader_change(1, Some(1), &[1])]);
         let partition = fixture.await_leader(1).await;
+        append(&partition);
         assert_eq!(partition.status().high_watermark, Offset(0));
         fixture.publish(&[min_insync_replicas(1)]);
-        assert_eq!(partition.status().high_watermark, Offset(1));
+        assert_eq!(partition.status().high_watermark, Offset(2));
     });
 }
 

@@ -443,8 +443,8 @@ records! {
         topic_id: TopicId,
         /// The index, within its topic, of the leader's partition.
         partition: PartitionIndex,
-        /// The new value of [`crate::image::PartitionImage::abandoned_epochs`].
-        epochs: Option<Range<LeaderEpoch>>,
+        /// The epochs between that of the last inherited record and the leader's own, possibly none.
+        epochs: Range<LeaderEpoch>,
     }
 }
 

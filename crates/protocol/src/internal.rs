@@ -32,7 +32,7 @@ pub use envelope::{
 };
 pub use inherited_epoch::{inherited_epoch, with_inherited_epoch};
 pub use leader_term::{leader_term, quorum_id, with_leader_term, with_quorum_id};
-pub use log_extent::{EPOCHS_MAX, LogExtent};
+pub use log_extent::{EPOCHS_MAX, LogExtent, abandon};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
 pub use repair::{
     DamageReport, LogCondition, LogDescription, RepairStatus, ReplicaReadRequest, ReplicaReadResponse,

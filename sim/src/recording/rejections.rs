@@ -76,7 +76,7 @@ fn why_invalid(batch: &[u8], config: &TopicConfig) -> Option<String> {
         return Some("is compacted, and the records have no keys: write keys = 100".into());
     }
     let sent_codec = BatchHeader::parse(batch).ok()?.compression();
-    let stored = match config.codec().filter(|(codec, _)| Some(*codec) != sent_codec) {
+    let stored = match broker::batch_validation::codec(config).filter(|(codec, _)| Some(*codec) != sent_codec) {
         Some((codec, level)) => recompress(batch, codec, level, BATCH_BYTES_MAX).ok()?.len(),
         None => batch.len(),
     };

@@ -13,7 +13,7 @@
 //! `REQUEST_TIMED_OUT` if it has no thread by the request's timeout.
 
 use super::Rejection;
-use crate::batch_validation::validate;
+use crate::batch_validation::{codec, validate};
 use bytes::Bytes;
 use metadata::config::TopicConfig;
 use protocol::{
@@ -95,7 +95,7 @@ impl<'a> BatchValidator<'a> {
     ) -> Result<(Bytes, BatchHeader), Rejection> {
         let version = self.api_version;
         let compression = BatchHeader::parse(&records).ok().and_then(|header| header.compression());
-        let recompression = config.codec().filter(|(codec, _)| compression != Some(*codec));
+        let recompression = codec(&config).filter(|(codec, _)| compression != Some(*codec));
         let codecs = [compression, recompression.map(|(codec, _)| codec)];
         let uses_codec = codecs.into_iter().flatten().any(|codec| codec != Compression::None);
         let cost = if uses_codec { records.len() } else { 0 };

@@ -1,10 +1,10 @@
 //! Pure. AlterPartition: validates and commits the ISR changes that leaders propose (KIP-497).
 
-use super::epochs::{epoch_bump, set_abandoned};
+use super::epochs::epoch_bump;
 use super::{is_electable, new_change, push_change, recover_if_lost};
 use crate::control::{brokers::check_epoch, draft::MetadataDraft, sessions::BrokerSessions};
 use metadata::image::{Image, PartitionImage};
-use metadata::record::LeaderRecoveryState;
+use metadata::record::{LeaderRecoveryState, Record};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
 use protocol::internal::{MetadataCheckpoint, inherited_epoch, with_committed_min_isr};
@@ -103,9 +103,10 @@ fn change_isr(
     if state.isr.iter().any(|member| !isr.contains(member) && sessions.may_have_newer_metadata(*member)) {
         return ErrorCode::RequestTimedOut;
     }
-    if let Some(inherited) = inherited_epoch(proposal) {
+    let skipped = inherited_epoch(proposal).map(|inherited| inherited.next()..state.leader_epoch);
+    if let Some(epochs) = skipped.filter(|epochs| state.abandoned_epochs.last() != Some(epochs)) {
         runtime::reachable!("controller: a leader abandons the leader epochs that its log skips");
-        set_abandoned(draft, tp, Some(inherited.next()..state.leader_epoch));
+        draft.push(Record::AbandonedEpochs { topic_id: tp.topic_id, partition: tp.partition, epochs });
     }
     let acceptable = |replica| is_electable(&image, state, replica);
     let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);

@@ -208,7 +208,7 @@ fn most_complete(
     // restore.
     let is_ahead = |extent: &LogExtent| extent.last_epoch >= Some(state.leader_epoch);
     let is_confirmed = reported.clone().filter(|(_, extent, _)| is_ahead(extent)).count() > 1;
-    let abandoned = runtime::mutated!("abandoned-epoch-is-elected", state.abandoned_epochs.as_ref(), None);
+    let abandoned = runtime::mutated!("abandoned-epoch-is-elected", &state.abandoned_epochs[..], &[]);
     let mut corrected: Vec<_> = reported
         .map(|(replica, extent, is_corrupt)| {
             let is_epoch_corrupt = is_ahead(extent) && !is_confirmed;
@@ -337,6 +337,7 @@ mod tests {
                         end: Offset(end),
                         epochs: epochs[..=last].to_vec(),
                         high_watermark: Offset::ZERO,
+                        is_last_epoch_confirmed: false,
                         batches: Vec::from_iter(has_batches.then_some((Offset(9), crc.map(|crc| (Offset(10), crc))))),
                     };
                     fixture.report_extent(id, tp, log);

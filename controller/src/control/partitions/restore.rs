@@ -68,8 +68,6 @@ pub(in crate::control) fn recover_from_restore(
         let unknown =
             PartitionImage { leader: None, isr: Vec::new(), elr: Vec::new(), last_known_elr, ..state.clone() };
         push_change(draft, tp, state, &unknown);
-        // A leader since the restore knows nothing of what the leaders in the lost metadata have committed.
-        super::epochs::set_abandoned(draft, tp, None);
         bump_leader_epoch(draft, tp, LeaderEpoch(used.0.saturating_add(LEADER_EPOCH_MARGIN)));
     }
 }

@@ -47,7 +47,7 @@ fn alter_partition_writes_nothing_when_isr_is_unchanged() {
 }
 
 #[test]
-fn alter_partition_abandons_epochs_once_and_restore_forgets_them() {
+fn alter_partition_abandons_epochs_once() {
     let mut fixture = orders();
     fixture.fence(3);
     let mut abandon = |inherited| {
@@ -57,13 +57,8 @@ fn alter_partition_abandons_epochs_once_and_restore_forgets_them() {
     };
     assert_eq!([-1, 2, i32::MAX].map(&mut abandon), [(ErrorCode::InvalidRequest, 0); 3]);
     assert_eq!([0, 0].map(abandon), [(ErrorCode::None, 1), (ErrorCode::None, 0)]);
-    assert_eq!(fixture.partition("orders").abandoned_epochs, Some(LeaderEpoch(1)..LeaderEpoch(2)));
+    assert_eq!(fixture.partition("orders").abandoned_epochs, [LeaderEpoch(1)..LeaderEpoch(2)]);
     assert_eq!(Image::decode(&fixture.image.encode()).unwrap(), fixture.image);
-
-    let properties = Default::default();
-    let mut draft = MetadataDraft::new(&fixture.image, &properties);
-    recover_from_restore(&mut draft, BrokerId(1), &fixture.image.checkpoint());
-    assert!(draft.image().partitions().all(|(_, state)| state.abandoned_epochs.is_none()));
 }
 
 #[test]

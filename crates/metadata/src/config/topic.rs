@@ -6,10 +6,7 @@ use super::keys::{self, ConfigScope};
 use super::values::{ConfigError, lookup_key, parse_boolean, parse_double, parse_list, parse_long};
 use crate::image::Image;
 use collections::{SortedMap, SortedSet};
-use protocol::{
-    compression::Compression,
-    ids::{BrokerId, PartitionIndex},
-};
+use protocol::ids::{BrokerId, PartitionIndex};
 
 /// The parsed `cleanup.policy`. Deletion and compaction can both be enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,18 +172,6 @@ impl TopicConfig {
     /// not exist gets the broker's defaults.
     pub fn resolve(image: &Image, properties: &Properties, topic: &str) -> Self {
         Self::from_layers(&ConfigLayers::for_topic(image, properties, topic))
-    }
-
-    /// Returns the topic's codec and its level, if it has levels, or `None` if the topic keeps the producer's codec.
-    pub fn codec(&self) -> Option<(Compression, Option<i32>)> {
-        match self.compression_type {
-            CompressionType::Producer => None,
-            CompressionType::Uncompressed => Some((Compression::None, None)),
-            CompressionType::Gzip => Some((Compression::Gzip, Some(self.compression_gzip_level))),
-            CompressionType::Snappy => Some((Compression::Snappy, None)),
-            CompressionType::Lz4 => Some((Compression::Lz4, None)),
-            CompressionType::Zstd => Some((Compression::Zstd, Some(self.compression_zstd_level))),
-        }
     }
 
     fn from_layers(layers: &ConfigLayers<'_>) -> Self {

@@ -100,7 +100,7 @@ impl Image {
             security: self.security.to_section(),
         };
         let has_cordons = self.brokers().any(|(_, broker)| !broker.cordoned.is_empty());
-        let has_abandoned = self.partitions().any(|(_, state)| state.abandoned_epochs.is_some());
+        let has_abandoned = self.partitions().any(|(_, state)| !state.abandoned_epochs.is_empty());
         let version = if has_abandoned {
             ABANDONED_VERSION
         } else if has_cordons {

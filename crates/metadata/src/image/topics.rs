@@ -35,10 +35,10 @@ pub struct PartitionImage {
     /// The leader epoch of the last unclean leader election, if any. A log that ends in an earlier epoch may have
     /// acknowledged records that no later leader has.
     pub unclean_epoch: Option<LeaderEpoch>,
-    /// The latest leader epochs of which a leader had no records when it committed earlier ones
+    /// The latest ranges of leader epochs of which a leader had no records when it committed earlier ones
     /// (`broker/src/partition/state/inherited.rs`). A snapshot has them after its body.
     #[serde(skip)]
-    pub abandoned_epochs: Option<Range<LeaderEpoch>>,
+    pub abandoned_epochs: Vec<Range<LeaderEpoch>>,
 }
 
 impl PartitionImage {

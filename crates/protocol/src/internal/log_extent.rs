@@ -13,6 +13,8 @@ pub const EPOCHS_MAX: usize = 16;
 pub struct LogExtent {
     /// The leader epoch of the last record, or `None` if the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
+    /// Whether more than the header of one batch shows that epoch, so that it is no flipped bit.
+    pub is_last_epoch_confirmed: bool,
     /// The log end offset.
     pub end: Offset,
     /// The start offsets of up to [`EPOCHS_MAX`] of the most recent leader epochs, in ascending order.
@@ -34,13 +36,14 @@ impl LogExtent {
 
     /// Returns whether electing this log instead of `other` loses nothing, although `other` ends in a later leader epoch.
     /// That epoch has one batch, and this log has the same one or has committed its offset. The high watermark proves that only
-    /// without an `unclean_epoch`: an unclean election reuses offsets, and a checkpoint may be from before it.
+    /// without an `unclean_epoch`: an unclean election reuses offsets, and a checkpoint may be from before it. It may also be later
+    /// than a log from a backup, so it does not count against a confirmed epoch.
     pub fn refutes(&self, other: &Self, unclean_epoch: Option<LeaderEpoch>) -> bool {
         let Some(start) = other.disputed_offset(self) else { return false };
         let batch = |log: &Self| log.batches.iter().find(|(at, _)| *at == start)?.1;
         let epoch_before = |log: &Self| log.epochs.iter().rfind(|(_, at)| *at < start).map(|(epoch, _)| *epoch);
         let is_same = batch(self) == batch(other) && epoch_before(self) == epoch_before(other);
-        let is_committed = start < self.high_watermark && unclean_epoch.is_none();
+        let is_committed = start < self.high_watermark && unclean_epoch.is_none() && !other.is_last_epoch_confirmed;
         batch(other).is_some_and(|(end, _)| end == other.end) && (is_same || is_committed)
     }
 
@@ -50,25 +53,33 @@ impl LogExtent {
     /// The leader epochs of the last records decide, and then the end offsets. A log that retention has emptied has only
     /// the latter. Records of `abandoned` epochs only break a tie (`broker/src/partition/state/inherited.rs`). Damaged
     /// records count as present, because any other replica can replace them after the election.
-    pub fn compare(&self, other: &Self, abandoned: Option<&Range<LeaderEpoch>>) -> Ordering {
+    pub fn compare(&self, other: &Self, abandoned: &[Range<LeaderEpoch>]) -> Ordering {
         let without = |abandoned| match (self.end_without(abandoned), other.end_without(abandoned)) {
             ((Some(own), _), (Some(others), _)) if own != others => own.cmp(&others),
             ((_, own), (_, others)) => own.cmp(&others),
         };
-        without(abandoned).then(without(None))
+        without(abandoned).then(without(&[]))
     }
 
     /// Returns the last leader epoch and the end offset, without the records of `abandoned` epochs that end the log.
-    fn end_without(&self, abandoned: Option<&Range<LeaderEpoch>>) -> (Option<LeaderEpoch>, Offset) {
-        let Some(abandoned) = abandoned.filter(|epochs| self.last_epoch.is_some_and(|last| epochs.contains(&last)))
-        else {
-            return (self.last_epoch, self.end);
-        };
-        let last_kept = self.epochs.windows(2).rfind(|pair| pair[0].0 < abandoned.start);
+    fn end_without(&self, abandoned: &[Range<LeaderEpoch>]) -> (Option<LeaderEpoch>, Offset) {
+        let is_abandoned = |epoch| abandoned.iter().any(|epochs| epochs.contains(&epoch));
+        let Some(last) = self.last_epoch.filter(|last| is_abandoned(*last)) else { return (self.last_epoch, self.end) };
+        let last_kept = self.epochs.windows(2).rfind(|pair| pair[0].0 < last && !is_abandoned(pair[0].0));
         // Only committed records are deleted, so a first epoch above the high watermark means that the list is cut short.
         let deleted_below = self.epochs.first().map_or(self.end, |(_, start)| *start).min(self.high_watermark);
         last_kept.map_or((None, deleted_below), |pair| (Some(pair[0].0), pair[1].1))
     }
+}
+
+/// Adds the epochs that a leader's log skips to the `abandoned` ones, of which the latest [`EPOCHS_MAX`] ranges are kept:
+/// the leader may crash before it commits anything. The epoch of its last inherited record counts again.
+pub fn abandon(abandoned: &mut Vec<Range<LeaderEpoch>>, skipped: Range<LeaderEpoch>) {
+    let inherited = LeaderEpoch(skipped.start.0.saturating_sub(1));
+    abandoned.iter_mut().for_each(|epochs| epochs.end = epochs.end.min(inherited));
+    abandoned.retain(|epochs| !epochs.is_empty());
+    abandoned.push(skipped);
+    abandoned.drain(..abandoned.len().saturating_sub(EPOCHS_MAX));
 }
 
 #[cfg(test)]
@@ -110,27 +121,36 @@ mod tests {
         };
         assert_eq!([None, Some(2), Some(3)].map(|unclean| refutes(&[(2, 0)], unclean)), [true, false, false]);
         assert!(!refutes(&[(2, 0), (3, 9)], None) && !refutes(&[], None));
+        let from_backup = LogExtent { high_watermark: Offset(10), ..log(&[(2, 0)], 10) };
+        assert!(!from_backup.refutes(&LogExtent { is_last_epoch_confirmed: true, ..doubtful }, None));
     }
 
     #[test]
     fn log_that_starts_in_abandoned_epoch_counts_up_to_its_committed_start() {
         let compare = |high_watermark, other_end| {
             let deposed = LogExtent { high_watermark: Offset(high_watermark), ..log(&[(1, 9)], 20) };
-            deposed.compare(&log(&[(0, 0)], other_end), Some(&(LeaderEpoch(1)..LeaderEpoch(2))))
+            deposed.compare(&log(&[(0, 0)], other_end), &[LeaderEpoch(1)..LeaderEpoch(2)])
         };
         assert!(compare(9, 9).is_gt() && compare(20, 10).is_lt() && compare(5, 6).is_lt());
     }
 
     #[test]
+    fn only_latest_abandoned_epochs_are_kept() {
+        let (mut abandoned, skipped) = (Vec::new(), |at| LeaderEpoch(2 * at + 1)..LeaderEpoch(2 * at + 2));
+        (0..20).for_each(|at| abandon(&mut abandoned, skipped(at)));
+        assert_eq!(abandoned, Vec::from_iter((4..20).map(skipped)));
+    }
+
+    #[test]
     fn higher_leader_epoch_wins_over_longer_log() {
         let (newer, longer) = (log(&[(0, 0), (3, 100)], 101), log(&[(0, 0), (2, 90)], 500));
-        assert!(newer.compare(&longer, None).is_gt() && longer.compare(&newer, None).is_lt());
+        assert!(newer.compare(&longer, &[]).is_gt() && longer.compare(&newer, &[]).is_lt());
     }
 
     #[test]
     fn log_with_more_records_wins_when_leader_epochs_are_equal() {
-        assert!(log(&[(1, 0)], 900).compare(&log(&[(1, 0)], 894), None).is_gt());
-        assert!(log(&[(1, 0)], 900).compare(&log(&[(1, 0)], 900), None).is_eq());
-        assert!(log(&[], 30).compare(&log(&[(0, 0)], 10), None).is_gt(), "retention has emptied the longer log");
+        assert!(log(&[(1, 0)], 900).compare(&log(&[(1, 0)], 894), &[]).is_gt());
+        assert!(log(&[(1, 0)], 900).compare(&log(&[(1, 0)], 900), &[]).is_eq());
+        assert!(log(&[], 30).compare(&log(&[(0, 0)], 10), &[]).is_gt(), "retention has emptied the longer log");
     }
 }

@@ -36,6 +36,7 @@ fn report(replicas: usize) -> ReplicaLogInfoRequest {
         partition: TopicPartition { topic_id: TopicId::ZERO, partition: PartitionIndex(i32::MAX) },
         current_leader_epoch: epoch,
         log: Some(LogExtent {
+            is_last_epoch_confirmed: true,
             last_epoch: Some(epoch),
             end,
             epochs: vec![(epoch, end); EPOCHS_MAX],

@@ -1,7 +1,7 @@
 //! Tests of when a leader commits inherited records, together with the ranking of logs in unclean recovery.
 
 use super::*;
-use protocol::internal::LogExtent;
+use protocol::internal::{LogExtent, abandon};
 
 /// Returns the leader of brokers 1 and 2 in `leader_epoch`. `log` has the leader epoch of each record.
 fn elected(leader_epoch: i32, log: &[i32], high_watermark: usize) -> Fixture {
@@ -58,7 +58,8 @@ struct History {
     /// Every log that a replica can report, also after a power loss or from a backup.
     logs: SortedSet<Vec<i32>>,
     committed: Vec<i32>,
-    abandoned: Option<(LeaderEpoch, LeaderEpoch)>,
+    /// The start and the end of each range of epochs that the controller has stored.
+    skipped: Vec<(LeaderEpoch, LeaderEpoch)>,
 }
 
 impl History {
@@ -77,7 +78,9 @@ impl History {
                 next.logs.insert(log.clone());
                 outcomes.push(commit(&mut next, &leader));
                 if let Some(last) = leader.proposal.as_ref().and_then(|proposal| proposal.inherited_epoch) {
-                    next.abandoned = Some((last.next(), LeaderEpoch(epoch)));
+                    next.skipped.push((last.next(), LeaderEpoch(epoch)));
+                    // The response may be lost.
+                    outcomes.push(next.clone());
                     outcomes.push(commit(&mut next, &leader.committed(1)));
                 }
             }
@@ -92,10 +95,11 @@ impl History {
             let (last_epoch, end) = (log.last().copied().map(LeaderEpoch), Offset(log.len() as i64));
             LogExtent { last_epoch, end, epochs, ..LogExtent::default() }
         };
-        let abandoned = self.abandoned.map(|(start, end)| start..end);
+        let mut abandoned = Vec::new();
+        self.skipped.iter().for_each(|(start, end)| abandon(&mut abandoned, *start..*end));
         let (complete, others): (Vec<_>, Vec<_>) = self.logs.iter().partition(|log| log.starts_with(&self.committed));
         for (log, other) in complete.iter().flat_map(|log| others.iter().map(move |other| (log, other))) {
-            let order = extent(log).compare(&extent(other), abandoned.as_ref());
+            let order = extent(log).compare(&extent(other), &abandoned);
             assert!(order.is_gt(), "{other:?} is elected before {log:?} and loses {:?}: {abandoned:?}", self.committed);
         }
     }
@@ -104,7 +108,7 @@ impl History {
 #[test]
 fn log_with_all_committed_records_wins_after_every_history_of_six_leaders() {
     let logs = [vec![], vec![0], vec![0, 0]].into();
-    let mut histories = SortedSet::from([History { logs, committed: Vec::new(), abandoned: None }]);
+    let mut histories = SortedSet::from([History { logs, committed: Vec::new(), skipped: Vec::new() }]);
     for epoch in 1..6 {
         for history in std::mem::take(&mut histories) {
             for log in history.logs.iter().filter(|log| log.starts_with(&history.committed)) {
@@ -114,5 +118,5 @@ fn log_with_all_committed_records_wins_after_every_history_of_six_leaders() {
         }
         histories.iter().for_each(History::assert_complete_logs_win);
     }
-    assert!(histories.iter().any(|history| history.abandoned.is_some()));
+    assert!(histories.iter().any(|history| history.skipped.len() > 2));
 }

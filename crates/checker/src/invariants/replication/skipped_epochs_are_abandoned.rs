@@ -52,7 +52,7 @@ impl SkippedEpochsAreAbandoned {
 
     fn wrong_abandonment(&mut self, ledger: &Ledger, tp: TopicPartition) -> Option<String> {
         let state = ledger.image.partition(tp)?;
-        let (epochs, epoch) = (state.abandoned_epochs.as_ref()?, state.leader_epoch);
+        let (epochs, epoch) = (state.abandoned_epochs.last()?, state.leader_epoch);
         let leadership = self.led.get_mut(&(tp, epoch))?;
         leadership.may_commit = true;
         let last = leadership.inherited?;
@@ -139,7 +139,7 @@ mod tests {
 
     fn abandoned(start: i32, end: i32) -> Record {
         let TopicPartition { topic_id, partition } = orders();
-        Record::AbandonedEpochs { topic_id, partition, epochs: Some(LeaderEpoch(start)..LeaderEpoch(end)) }
+        Record::AbandonedEpochs { topic_id, partition, epochs: LeaderEpoch(start)..LeaderEpoch(end) }
     }
 
     fn may_commit(fixture: Fixture, to: i64) -> bool {
