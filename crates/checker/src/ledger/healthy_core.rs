@@ -3,13 +3,14 @@
 //! A core is a majority of the voters and `min.insync.replicas` of the replicas, one of which can be elected, with no
 //! fault on them or on a link between them. As in Kafka, a node loses its role only if it is cut off: the active
 //! controller from its majority, and a leader from the active controller. The core therefore needs working links to
-//! both while they keep their roles, and a client needs one to the leader.
+//! both while they keep their roles, and a client needs one to the leader. A leader also keeps its role without new
+//! metadata (`BrokerHeartbeatManager.calculateNextBrokerState`), and then serves only with the replicas that it knows.
 
 use super::{Ledger, NEVER, SECOND};
 use crate::event::{ClusterEvent, FIRST_CLIENT, Impairment};
 use metadata::{config::RecoveryStrategy, image::PartitionImage};
 use protocol::{
-    api,
+    api::{self, ApiKey},
     ids::{BrokerId, TopicPartition},
 };
 
@@ -30,8 +31,8 @@ pub(super) struct Obstacle {
     links: Vec<(BrokerId, BrokerId)>,
     /// Whether no message passes these links.
     is_cut: bool,
-    /// Whether it delays the AlterPartition requests of its node, which must not change an ISR alone (KIP-497).
-    freezes_isr: bool,
+    /// The API whose requests or responses it delays for its node.
+    delayed_api: Option<ApiKey>,
     began_at: u64,
     ended_at: u64,
 }
@@ -111,6 +112,23 @@ impl Faulted<'_> {
         self.controller().map_or_else(|| self.may_reach_majority(broker), |active| self.may_reach(broker, active))
     }
 
+    fn is_delayed(&self, node: BrokerId, key: ApiKey) -> bool {
+        self.obstacles.iter().any(|it| it.delayed_api == Some(key) && it.nodes == [node])
+    }
+
+    /// Returns whether a fault keeps from the leader the metadata that it needs to commit with this replica: the leader
+    /// epoch, the assignment and, for a replica that has to join the ISR, its active registration (KIP-841, KIP-903).
+    fn is_hidden_from(&self, leader: BrokerId, replica: BrokerId, tp: TopicPartition, state: &PartitionImage) -> bool {
+        if !self.is_delayed(leader, api::METADATA_FETCH) {
+            return false;
+        }
+        let view = self.ledger.image_of(leader);
+        let [known, current] = [view, &self.ledger.image].map(|image| image.broker(replica).map(|it| it.epoch));
+        let may_be_in_sync = state.isr.contains(&replica) || view.is_active(replica) && known == current;
+        let is_assigned = |it: &PartitionImage| it.leader_epoch == state.leader_epoch && it.replicas.contains(&replica);
+        !(may_be_in_sync && view.partition(tp).is_some_and(is_assigned))
+    }
+
     /// Returns whether a partition has a core. With `may_catch_up`, replicas outside the ISR can belong to it.
     fn has_core(&self, tp: TopicPartition, state: &PartitionImage, may_catch_up: bool) -> bool {
         let (ledger, controller) = (self.ledger, self.controller());
@@ -125,7 +143,8 @@ impl Faulted<'_> {
         let minority = ledger.controllers.saturating_sub(1) / 2;
         let counts =
             |id: &BrokerId| state.isr.contains(id) || may_catch_up && (is_whole || !ledger.is_corrupt(*id, tp));
-        let replicas: Vec<_> = state.replicas.iter().copied().filter(counts).collect();
+        let is_known = |id: &BrokerId| leader.is_none_or(|leader| !self.is_hidden_from(leader, *id, tp, state));
+        let replicas: Vec<_> = state.replicas.iter().copied().filter(counts).filter(is_known).collect();
         let min_isr = ledger.effective_min_isr(tp).max(ledger.min_isr.get(&tp).copied().unwrap_or(1));
         let spare_voters = minority.checked_sub(ledger.health.voters.len() - voters.len());
         let Some((spare_voters, spare)) = spare_voters.zip(replicas.len().checked_sub(min_isr)) else { return false };
@@ -134,7 +153,8 @@ impl Faulted<'_> {
         let candidates = electable.len().checked_sub(1).map_or((&state.replicas[..], 0), |it| (&electable[..], it));
         let needs_operator = electable.is_empty()
             && ledger.election_configs(tp).any(|config| config.unclean_recovery_strategy == RecoveryStrategy::None);
-        let is_frozen = self.obstacles.iter().any(|it| it.freezes_isr && it.nodes == leader.as_slice());
+        // A leader must not change an ISR alone (KIP-497).
+        let is_frozen = leader.is_some_and(|id| self.is_delayed(id, api::ALTER_PARTITION));
         let stays = |id: &BrokerId| {
             Some(*id) == leader
                 || state.isr.contains(id) && !outside.contains(id) && self.peers(leader).all(|it| it != *id)
@@ -233,7 +253,7 @@ impl Ledger {
                 .flat_map(|(a, b)| [(BrokerId(a), BrokerId(b)), (BrokerId(b), BrokerId(a))])
                 .collect(),
             is_cut: matches!(impairs, Impairment::Cut(..)) || ["partition", "one-way-cut", "clog"].contains(&kind),
-            freezes_isr: matches!(impairs, Impairment::Messages(_, api::ALTER_PARTITION)),
+            delayed_api: if let Impairment::Messages(_, key) = impairs { Some(*key) } else { None },
             began_at: now,
             ended_at: if kind == "reset" { now } else { NEVER },
         });
@@ -274,10 +294,10 @@ mod tests {
     use super::{CoreStatus::*, *};
     use crate::{
         event::observed::AnyEvent,
-        invariants::fixture::{Fixture, in_sync, orders},
+        invariants::fixture::{Fixture, elected, in_sync, orders, register},
     };
     use Impairment::{Cut, Delay, Link, Messages, Nodes};
-    use metadata::event::ControllerEvent;
+    use metadata::{event::ControllerEvent, record::Record};
 
     /// Broker 1 leads three replicas, of which two must be in sync. 101 is the active one of three controllers.
     fn under(faults: &[Impairment]) -> Fixture {
@@ -327,6 +347,28 @@ mod tests {
     fn core_waits_for_replica_outside_isr_and_needs_one_to_elect() {
         assert_eq!(status(under(&[Nodes(vec![2])]).record(in_sync(&[1, 2]))), CatchingUp);
         assert_eq!(status(under(&[Nodes(vec![1])]).record(in_sync(&[1]))), Missing);
+    }
+
+    #[test]
+    fn core_has_only_replicas_that_leader_knows_while_its_metadata_is_delayed() {
+        let stale = |node, key| {
+            let mut fixture = under(&[Messages(node, key)]);
+            let applied = fixture.ledger.image.offset();
+            fixture.ledger.nodes.entry(BrokerId(node)).or_default().applied = applied;
+            fixture
+        };
+        let in_new_epoch = |fixture: Fixture| status(fixture.record(elected(1, None)).record(in_sync(&[1, 2, 3])));
+        assert_eq!(in_new_epoch(stale(1, api::METADATA_FETCH)), Missing);
+        assert_eq!(in_new_epoch(stale(2, api::METADATA_FETCH)), Ready, "only a follower is stale");
+        assert_eq!(in_new_epoch(stale(1, api::FETCH)), Ready, "no fault explains the stale metadata");
+        assert_eq!(status(stale(1, api::METADATA_FETCH)), Ready);
+        let shrunk = || stale(1, api::METADATA_FETCH).record(in_sync(&[1, 2]));
+        assert_eq!(status(shrunk()), CatchingUp);
+        let mut restart = register(3);
+        if let Record::RegisterBroker { incarnation_id, .. } = &mut restart {
+            incarnation_id.0 = uuid::Uuid::from_u128(33);
+        }
+        assert_eq!(status(shrunk().record(restart)), Missing, "the follower has a new broker epoch");
     }
 
     #[test]
