@@ -213,14 +213,17 @@ async fn wait<T>(
 ) -> Result<T, ClientError> {
     let delivery_timeout_ms = millis(shared.options.delivery_timeout);
     let mut result = pin!(result);
+    // A deadline can pass while this task waits for a CPU, so the clock does not tell which records have failed.
+    let mut failed_until = None;
     loop {
-        let unexpired = batches.iter().map(|batch| batch.expires_at(delivery_timeout_ms)).filter(|at| *at > now());
-        let Some(at) = unexpired.min() else { return result.await };
+        let deadlines = batches.iter().map(|batch| batch.expires_at(delivery_timeout_ms));
+        let Some(at) = deadlines.filter(|at| Some(*at) > failed_until).min() else { return result.await };
         let until = time::now() + Duration::from_millis(at.since(now()));
         if let Ok(result) = time::timeout_at(until, result.as_mut()).await {
             return result;
         }
-        for batch in batches.iter_mut().filter(|batch| batch.expires_at(delivery_timeout_ms) <= now()) {
+        failed_until = Some(now());
+        for batch in batches.iter_mut().filter(|batch| Some(batch.expires_at(delivery_timeout_ms)) <= failed_until) {
             let after = shared.options.delivery_timeout;
             let cause =
                 ClientError::Timeout { address: batch.partition().to_string(), api: "delivery", after, sent: true };
