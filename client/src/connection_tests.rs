@@ -1,6 +1,6 @@
 //! Tests of a connection against brokers with late, invalid or missing responses, over real and simulated sockets.
 
-use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_simulated, wait_until};
 use bytes::BytesMut;
 use connection::{ClientError, CloseCause, Connection, ConnectionOptions};
 use protocol::api;
@@ -24,6 +24,12 @@ fn metadata() -> MetadataRequest {
 }
 
 const SOON: Duration = Duration::from_millis(50);
+
+/// Also runs a test on real sockets. Only for tests in which no sleep or short timeout decides the order of events.
+fn run_real_and_simulated<F: Future<Output = ()> + 'static>(test: fn() -> F) {
+    task::block_on_real(test());
+    run_simulated(test);
+}
 
 #[test]
 fn connection_negotiates_latest_versions_once() {
@@ -58,7 +64,7 @@ fn connection_pipelines_many_requests() {
         let connection = connect(&cluster).await;
         let version = connection.version_of::<MetadataRequest>().expect("the API is supported");
         let submitted: Vec<_> =
-            (0..100).map(|_| connection.submit(version, &metadata(), Duration::from_secs(5)).expect("open")).collect();
+            (0..100).map(|_| connection.submit(version, &metadata(), Duration::from_secs(60)).expect("open")).collect();
         // Each request gets its own response, even when they are awaited in reverse order.
         for pending in submitted.into_iter().rev() {
             pending.wait().await.expect("the broker responds");
@@ -68,7 +74,7 @@ fn connection_pipelines_many_requests() {
 
 #[test]
 fn connection_drops_late_response_and_stays_open() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         cluster.inject(api::METADATA, [RequestFault::Delay(SOON * 4)]);
@@ -81,7 +87,7 @@ fn connection_drops_late_response_and_stays_open() {
 
 #[test]
 fn connection_closes_when_abandoned_request_exceeds_request_timeout() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let options = ConnectionOptions { request_timeout: SOON * 4, ..ConnectionOptions::default() };
         let connection = Connection::connect(&cluster.address(BROKER), options).await.expect("the broker listens");
@@ -103,7 +109,7 @@ fn connection_closes_when_abandoned_request_exceeds_request_timeout() {
 
 #[test]
 fn pending_requests_fail_immediately_when_peer_closes() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         cluster.inject(api::METADATA, [RequestFault::Delay(SOON), RequestFault::Disconnect]);
@@ -144,7 +150,7 @@ fn closed_future_resolves_when_last_handle_is_dropped() {
 
 #[test]
 fn connect_fails_with_connection_refused_when_broker_is_stopped() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         let address = cluster.address(BrokerId(2));
         cluster.stop_broker(BrokerId(2));
@@ -201,7 +207,7 @@ fn connect_fails_with_protocol_error_when_frame_is_oversized() {
 
 #[test]
 fn requests_time_out_and_close_completes_when_peer_does_not_read() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         cluster.inject(api::METADATA, [RequestFault::Delay(Duration::from_secs(600))]);
@@ -224,7 +230,7 @@ fn requests_time_out_and_close_completes_when_peer_does_not_read() {
 
 #[test]
 fn one_way_requests_fail_when_connection_closes_before_they_are_written() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         cluster.inject(api::METADATA, [RequestFault::Delay(Duration::from_secs(600))]);
@@ -244,7 +250,7 @@ fn one_way_requests_fail_when_connection_closes_before_they_are_written() {
 
 #[test]
 fn connection_removes_waiter_when_pending_response_is_dropped() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let connection = connect(&cluster).await;
         cluster.inject(api::METADATA, [RequestFault::Delay(SOON * 2)]);

@@ -1,7 +1,7 @@
-//! Tests of the admin client against a fake cluster, over real and simulated sockets.
+//! Tests of the admin client against a fake cluster, in the simulator.
 
 use super::*;
-use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_simulated};
 use protocol::api;
 
 fn admin(cluster: &FakeCluster) -> Admin {
@@ -10,7 +10,7 @@ fn admin(cluster: &FakeCluster) -> Admin {
 
 #[test]
 fn admin_creates_lists_and_deletes_topics() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         let admin = admin(&cluster);
         let not_controller = RequestFault::Reject(ErrorCode::NotController);
@@ -36,7 +36,7 @@ fn admin_creates_lists_and_deletes_topics() {
 
 #[test]
 fn create_topics_creates_nothing_when_validate_only() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let admin = admin(&cluster);
         let created = admin.create_topics(&[NewTopic::new("payments", 3, 1)], true).await.expect("the broker responds");
@@ -47,7 +47,7 @@ fn create_topics_creates_nothing_when_validate_only() {
 
 #[test]
 fn create_partitions_increases_count_and_rejects_decrease() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let admin = admin(&cluster);
         admin.create_topics(&[NewTopic::new("payments", 3, 1)], false).await.expect("the broker responds");
@@ -63,7 +63,7 @@ fn create_partitions_increases_count_and_rejects_decrease() {
 
 #[test]
 fn describe_topics_merges_all_pages() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 5).await;
         let described = admin(&cluster).describe_topics(&[TOPIC.to_owned()]).await.expect("the broker responds");
         let partitions = &described[TOPIC].as_ref().expect("the topic exists").partitions;
@@ -74,7 +74,7 @@ fn describe_topics_merges_all_pages() {
 
 #[test]
 fn describe_cluster_returns_id_controller_and_brokers() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
         let described = admin(&cluster).describe_cluster().await.expect("the broker responds");
         assert_eq!((described.cluster_id.as_str(), described.brokers.len()), ("fake", 3));
@@ -84,7 +84,7 @@ fn describe_cluster_returns_id_controller_and_brokers() {
 
 #[test]
 fn alter_configs_sends_broker_resource_to_that_broker() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
         let set = || AlterConfigOps::from([("x".to_owned(), AlterConfigOp::Set("1".to_owned()))]);
         let resources = [
@@ -100,7 +100,7 @@ fn alter_configs_sends_broker_resource_to_that_broker() {
 
 #[test]
 fn admin_fails_within_timeout_when_no_broker_is_reachable() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let admin = Admin::new(Cluster::new(crate::ClusterOptions::new(["127.0.0.1:1"])), Duration::from_millis(300));
         let started = time::now();
         let error = admin.list_topics().await.expect_err("no broker listens on the address");

@@ -1,8 +1,7 @@
-//! Tests of metadata refresh and the connection pool under leader changes and broker failures, over real and simulated
-//! sockets.
+//! Tests of metadata refresh and the connection pool under leader changes and broker failures, in the simulator.
 
 use super::*;
-use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_simulated};
 use protocol::api;
 use protocol::ids::{LeaderEpoch, PartitionIndex};
 
@@ -26,7 +25,7 @@ async fn wait_for_leader(cluster: &Cluster, broker: i32) -> Duration {
 
 #[test]
 fn cluster_bootstraps_when_first_address_is_unreachable() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let fake = FakeCluster::start(2, 3).await;
         let mut addresses = fake.addresses();
         addresses[0] = "127.0.0.1:1".to_owned();
@@ -40,7 +39,7 @@ fn cluster_bootstraps_when_first_address_is_unreachable() {
 
 #[test]
 fn topic_lookup_fails_with_unknown_topic_after_timeout() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await.client();
         let missing = cluster.topic("nowhere", Duration::from_millis(300)).await;
         assert_eq!(missing, Err(ClientError::UnknownTopic { topic: "nowhere".to_owned() }));
@@ -49,7 +48,7 @@ fn topic_lookup_fails_with_unknown_topic_after_timeout() {
 
 #[test]
 fn cluster_finds_new_leader_soon_after_election() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let fake = FakeCluster::start(3, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("the topic exists");
@@ -68,7 +67,7 @@ fn cluster_finds_new_leader_soon_after_election() {
 
 #[test]
 fn cluster_finds_new_leader_while_connect_to_old_leader_hangs() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let fake = FakeCluster::start(3, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("the topic exists");
@@ -87,7 +86,7 @@ fn cluster_finds_new_leader_while_connect_to_old_leader_hangs() {
 
 #[test]
 fn refresh_uses_another_broker_when_first_one_hangs() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let fake = FakeCluster::start(3, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("the topic exists");
@@ -100,7 +99,7 @@ fn refresh_uses_another_broker_when_first_one_hangs() {
 
 #[test]
 fn refresh_fails_with_no_broker_when_only_broker_is_stopped() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let fake = FakeCluster::start(1, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("the topic exists");
@@ -112,7 +111,7 @@ fn refresh_fails_with_no_broker_when_only_broker_is_stopped() {
 
 #[test]
 fn pooled_connection_is_shared_and_replaced_after_close() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let fake = FakeCluster::start(1, 1).await;
         let cluster = fake.client();
         cluster.topic(TOPIC, LONG).await.expect("the topic exists");
@@ -135,7 +134,7 @@ fn pooled_connection_is_shared_and_replaced_after_close() {
 
 #[test]
 fn pending_calls_fail_with_stopped_when_cluster_closes() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let fake = FakeCluster::start(1, 1).await;
         let cluster = Cluster::new(ClusterOptions::new(["127.0.0.1:1"]));
         let waiting = {

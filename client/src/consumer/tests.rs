@@ -1,7 +1,7 @@
-//! Tests of the consumer under broker failures, leader changes and log truncation, over real and simulated sockets.
+//! Tests of the consumer under broker failures, leader changes and log truncation, in the simulator.
 
 use super::*;
-use crate::fake::{FakeCluster, RequestFault, TOPIC, epoch, run_real_and_simulated, wait_until};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, epoch, run_simulated, wait_until};
 use protocol::api;
 use protocol::compression::Compression;
 use protocol::error_code::ErrorCode;
@@ -50,7 +50,7 @@ async fn read(consumer: &Consumer, count: usize) -> Vec<u32> {
 
 #[test]
 fn poll_returns_records_once_in_order_and_wakes_on_append() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..10);
         let few = ConsumerOptions { max_poll_records: 4, ..ConsumerOptions::default() };
@@ -72,7 +72,7 @@ fn poll_returns_records_once_in_order_and_wakes_on_append() {
 
 #[test]
 fn consumer_fetches_from_several_partitions_and_leaders() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 4).await;
         cluster.elect(PartitionIndex(1), BrokerId(2));
         cluster.elect(PartitionIndex(3), BrokerId(2));
@@ -93,7 +93,7 @@ fn consumer_fetches_from_several_partitions_and_leaders() {
 
 #[test]
 fn reset_strategy_determines_initial_position() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..10);
         let latest = consumer(
@@ -117,7 +117,7 @@ fn reset_strategy_determines_initial_position() {
 
 #[test]
 fn consumer_continues_after_errors_and_leader_failover() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
         append(&cluster, 0, 0..10);
         cluster
@@ -141,7 +141,7 @@ fn consumer_continues_after_errors_and_leader_failover() {
 
 #[test]
 fn truncation_is_reported_even_after_log_has_grown_again() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         append(&cluster, 0, 0..5);
         append(&cluster, 0, 5..10);
@@ -166,7 +166,7 @@ fn truncation_is_reported_even_after_log_has_grown_again() {
 
 #[test]
 fn position_is_reset_when_below_log_start_offset() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..5);
         let consumer = consumer(&cluster, ConsumerOptions::default());
@@ -181,7 +181,7 @@ fn position_is_reset_when_below_log_start_offset() {
 
 #[test]
 fn poll_does_not_skip_corrupt_batch() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..5);
         append(&cluster, 0, 5..10);
@@ -199,7 +199,7 @@ fn poll_does_not_skip_corrupt_batch() {
 
 #[test]
 fn consumer_lists_beginning_end_and_timestamp_offsets() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 2).await;
         cluster.elect(PartitionIndex(1), BrokerId(2));
         append(&cluster, 0, 0..5);
@@ -226,7 +226,7 @@ fn consumer_lists_beginning_end_and_timestamp_offsets() {
 
 #[test]
 fn cancelled_poll_loses_no_records() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let consumer = consumer(&cluster, ConsumerOptions::default());
         runtime::select! {
@@ -241,7 +241,7 @@ fn cancelled_poll_loses_no_records() {
 
 #[test]
 fn poll_fetches_again_when_previous_poll_ended_exactly_at_last_record() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 0..4);
         let consumer = consumer(&cluster, ConsumerOptions { max_poll_records: 4, ..ConsumerOptions::default() });

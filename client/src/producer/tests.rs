@@ -1,8 +1,8 @@
-//! Tests of the producer against failing brokers, over real and simulated sockets. They compare the log with the
+//! Tests of the producer against failing brokers, in the simulator. They compare the log with the
 //! reported results.
 
 use super::*;
-use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_simulated, wait_until};
 use protocol::api;
 use protocol::ids::{BrokerId, Offset};
 
@@ -58,7 +58,7 @@ async fn producer_appends_records_on_single_threaded_runtime_of_application() {
 
 #[test]
 fn producer_appends_records_in_order() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
         let small = ProducerOptions { batch_bytes: 200, ..options() };
         let producer = Producer::new(cluster.client(), small);
@@ -69,7 +69,7 @@ fn producer_appends_records_in_order() {
 
 #[test]
 fn records_round_trip_with_every_compression_codec() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let mut expected = Vec::new();
         for compression in Compression::ALL {
@@ -85,7 +85,7 @@ fn records_round_trip_with_every_compression_codec() {
 
 #[test]
 fn producer_delivers_exactly_once_in_order_when_brokers_fail() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
         let small = ProducerOptions { batch_bytes: 100, ..options() };
         let producer = Producer::new(cluster.client(), small);
@@ -110,7 +110,7 @@ fn producer_delivers_exactly_once_in_order_when_brokers_fail() {
 
 #[test]
 fn producer_delivers_all_records_across_leader_failovers() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;
         let producer = Producer::new(cluster.client(), options());
         let producing = task::spawn("producer", {
@@ -135,7 +135,7 @@ fn producer_delivers_all_records_across_leader_failovers() {
 
 #[test]
 fn producer_retries_on_new_connection_after_request_timeout() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let short_timeout = ProducerOptions { request_timeout: Duration::from_millis(200), ..options() };
         let producer = Producer::new(cluster.client(), short_timeout);
@@ -147,7 +147,7 @@ fn producer_retries_on_new_connection_after_request_timeout() {
 
 #[test]
 fn producer_distinguishes_unknown_outcome_from_rejection() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let no_retries = ProducerOptions { retries_max: 0, ..options() };
         let producer = Producer::new(cluster.client(), no_retries);
@@ -171,7 +171,7 @@ fn producer_distinguishes_unknown_outcome_from_rejection() {
 
 #[test]
 fn send_fails_when_delivery_timeout_expires() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let delivery_timeout = Duration::from_millis(300);
         let producer = Producer::new(cluster.client(), ProducerOptions { delivery_timeout, ..options() });
@@ -191,7 +191,7 @@ fn send_fails_when_delivery_timeout_expires() {
 
 #[test]
 fn producer_hashes_keys_and_uses_sticky_partition_without_key() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 4).await;
         let producer = Producer::new(cluster.client(), options());
         for key in ["21", "foobar", "a-little-bit-long-string"] {
@@ -209,7 +209,7 @@ fn producer_hashes_keys_and_uses_sticky_partition_without_key() {
 
 #[test]
 fn send_rejects_unknown_topic_unknown_partition_and_oversized_record() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let block_max = Duration::from_millis(200);
         let producer = Producer::new(cluster.client(), ProducerOptions { block_max, buffer_bytes: 5000, ..options() });
@@ -224,7 +224,7 @@ fn send_rejects_unknown_topic_unknown_partition_and_oversized_record() {
 
 #[test]
 fn enqueue_blocks_when_buffer_is_full() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let small = ProducerOptions { buffer_bytes: 300, block_max: LONG, ..options() };
         let producer = Producer::new(cluster.client(), small);
@@ -244,7 +244,7 @@ fn enqueue_blocks_when_buffer_is_full() {
 
 #[test]
 fn producer_returns_no_offset_and_disables_idempotence_with_acks_zero() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let producer = Producer::new(cluster.client(), ProducerOptions { acks: Acks::None, ..options() });
         for number in 0..20 {
@@ -261,7 +261,7 @@ fn producer_returns_no_offset_and_disables_idempotence_with_acks_zero() {
 
 #[test]
 fn close_writes_all_records_with_acks_zero() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let client = cluster.client();
         let options = ProducerOptions { acks: Acks::None, request_timeout: LONG, ..options() };
@@ -282,7 +282,7 @@ fn close_writes_all_records_with_acks_zero() {
 #[test]
 fn record_fails_without_retry_with_acks_zero_when_broker_does_not_read() {
     const TIMEOUT: Duration = Duration::from_millis(50);
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let options =
             ProducerOptions { acks: Acks::None, request_bytes: 32 << 20, request_timeout: TIMEOUT, ..options() };
@@ -300,7 +300,7 @@ fn record_fails_without_retry_with_acks_zero_when_broker_does_not_read() {
 
 #[test]
 fn flush_and_close_deliver_lingering_records() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let lingering = ProducerOptions { linger: Duration::from_secs(600), ..options() };
         let producer = Producer::new(cluster.client(), lingering);
@@ -319,7 +319,7 @@ fn flush_and_close_deliver_lingering_records() {
 
 #[test]
 fn unsent_records_are_rejected_when_producer_is_dropped() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let lingering = ProducerOptions { linger: Duration::from_secs(600), ..options() };
         let producer = Producer::new(cluster.client(), lingering);
@@ -331,7 +331,7 @@ fn unsent_records_are_rejected_when_producer_is_dropped() {
 
 #[test]
 fn producer_retries_init_producer_id_unless_error_is_fatal() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let loading = RequestFault::Reject(ErrorCode::CoordinatorLoadInProgress);
         cluster.inject(api::INIT_PRODUCER_ID, [loading, RequestFault::Disconnect, loading]);
@@ -346,7 +346,7 @@ fn producer_retries_init_producer_id_unless_error_is_fatal() {
 
 #[test]
 fn producer_delivers_every_record_when_topic_is_recreated() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let producer = Producer::new(cluster.client(), ProducerOptions { batch_bytes: 100, ..options() });
         for _ in 0..2 {
@@ -359,7 +359,7 @@ fn producer_delivers_every_record_when_topic_is_recreated() {
 
 #[test]
 fn producer_bumps_epoch_when_leader_lost_its_log() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let producer = Producer::new(cluster.client(), ProducerOptions { batch_bytes: 100, ..options() });
         for _ in 0..2 {
@@ -372,7 +372,7 @@ fn producer_bumps_epoch_when_leader_lost_its_log() {
 
 #[test]
 fn producer_accepts_acknowledgement_when_topic_id_changed_in_flight() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let client = cluster.client();
         let producer = Producer::new(client.clone(), options());

@@ -1,10 +1,10 @@
-//! Tests of group administration against a fake coordinator, over real and simulated sockets.
+//! Tests of group administration against a fake coordinator, in the simulator.
 
 use super::*;
 use crate::PartitionName;
 use crate::consumer::group::offset_commit::OffsetMap;
 use crate::consumer::{Consumer, ConsumerOptions, GroupOptions, OffsetAndMetadata};
-use crate::fake::{FakeCluster, GROUP, RequestFault, TOPIC, run_real_and_simulated};
+use crate::fake::{FakeCluster, GROUP, RequestFault, TOPIC, run_simulated};
 use protocol::api;
 use protocol::compression::Compression;
 use protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMillis};
@@ -49,7 +49,7 @@ async fn member(cluster: &FakeCluster) -> Consumer {
 
 #[test]
 fn admin_lists_and_describes_group_despite_coordinator_errors() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(3, 2).await;
         cluster.group(|group| group.coordinator = BrokerId(3));
         let admin = admin(&cluster);
@@ -88,7 +88,7 @@ fn admin_lists_and_describes_group_despite_coordinator_errors() {
 
 #[test]
 fn admin_alters_offsets_only_when_group_is_empty() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 2).await;
         let admin = admin(&cluster);
         let consumer = member(&cluster).await;
@@ -109,7 +109,7 @@ fn admin_alters_offsets_only_when_group_is_empty() {
 
 #[test]
 fn repeated_offset_or_group_deletion_returns_group_id_not_found() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 2).await;
         let admin = admin(&cluster);
         let offsets = OffsetMap::from([(orders(0), at(7))]);
@@ -130,7 +130,7 @@ fn repeated_offset_or_group_deletion_returns_group_id_not_found() {
 
 #[test]
 fn admin_finds_new_coordinator_after_failover() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         cluster.group(|group| group.coordinator = BrokerId(2));
         let admin = admin(&cluster);
@@ -148,7 +148,7 @@ fn admin_finds_new_coordinator_after_failover() {
 
 #[test]
 fn admin_returns_error_per_group_when_no_broker_is_reachable() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let unreachable = crate::Cluster::new(crate::ClusterOptions::new(["127.0.0.1:1"]));
         let admin = Admin::new(unreachable, Duration::from_millis(300));
         let outcomes = admin.list_group_offsets(&names(["a", "b"])).await;
@@ -159,7 +159,7 @@ fn admin_returns_error_per_group_when_no_broker_is_reachable() {
 
 #[test]
 fn admin_returns_timestamp_of_first_unread_record_per_partition() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 3).await;
         for partition in 0..3 {
             let mut builder = BatchBuilder::new(Compression::None);

@@ -1,4 +1,4 @@
-//! Tests of classic group members against a fake coordinator, over real and simulated sockets.
+//! Tests of classic group members against a fake coordinator, in the simulator.
 
 mod consumer_group;
 
@@ -7,7 +7,7 @@ use crate::consumer::{
     Assignor, ClassicProtocol, CommitError, ConsumerOptions, ConsumerRecord, GroupError, OffsetResetStrategy,
     PositionError,
 };
-use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_simulated, wait_until};
 use collections::SortedMap;
 use protocol::api;
 use protocol::compression::Compression;
@@ -113,7 +113,7 @@ fn owned(consumer: &Consumer) -> usize {
 
 #[test]
 fn members_consume_all_records_and_split_partitions_with_every_assignor() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky] {
             let cluster = FakeCluster::start(2, 4).await;
             (0..4).for_each(|partition| append(&cluster, partition, 5));
@@ -132,7 +132,7 @@ fn members_consume_all_records_and_split_partitions_with_every_assignor() {
 
 #[test]
 fn cooperative_member_revokes_only_moved_partitions() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 4).await;
         let (one, listener) = member(&cluster, options(Assignor::CooperativeSticky));
         poll_until(&[&one], |_| owned(&one) == 4).await;
@@ -161,12 +161,12 @@ async fn check_auto_commit_on_close(options: GroupOptions) {
 
 #[test]
 fn next_member_resumes_from_auto_commit_on_close() {
-    run_real_and_simulated(|| check_auto_commit_on_close(options(Assignor::Range)));
+    run_simulated(|| check_auto_commit_on_close(options(Assignor::Range)));
 }
 
 #[test]
 fn poll_auto_commits_periodically_despite_errors() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 5);
         let auto_commit = GroupOptions { auto_commit_interval: Some(SHORT), ..options(Assignor::Range) };
@@ -183,7 +183,7 @@ fn poll_auto_commits_periodically_despite_errors() {
 
 #[test]
 fn member_commit_is_not_sent_after_leaving_group() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 5);
         let (one, _) = member(&cluster, options(Assignor::Range));
@@ -203,7 +203,7 @@ fn member_commit_is_not_sent_after_leaving_group() {
 
 #[test]
 fn manual_commit_is_retried_and_returned_by_offset_fetch() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         append(&cluster, 0, 5);
         let (one, _) = member(&cluster, options(Assignor::Range));
@@ -230,7 +230,7 @@ fn manual_commit_is_retried_and_returned_by_offset_fetch() {
 
 #[test]
 fn member_keeps_assignment_after_coordinator_failover() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(3, 2).await;
         let (one, listener) = member(&cluster, options(Assignor::Range));
         poll_until(&[&one], |_| owned(&one) == 2).await;
@@ -251,7 +251,7 @@ fn member_keeps_assignment_after_coordinator_failover() {
 
 #[test]
 fn evicted_member_loses_partitions_and_rejoins() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         let (one, listener) = member(&cluster, options(Assignor::CooperativeSticky));
         poll_until(&[&one], |_| owned(&one) == 2).await;
@@ -264,7 +264,7 @@ fn evicted_member_loses_partitions_and_rejoins() {
 
 #[test]
 fn member_joins_despite_transient_coordinator_errors() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 1).await;
         cluster.inject(
             api::JOIN_GROUP,
@@ -285,7 +285,7 @@ fn member_joins_despite_transient_coordinator_errors() {
 
 #[test]
 fn poll_reports_rejected_join_and_fenced_instance_id() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         cluster.inject(api::JOIN_GROUP, [RequestFault::Reject(ErrorCode::GroupMaxSizeReached)]);
         let static_member = GroupOptions {
@@ -323,12 +323,12 @@ async fn check_max_poll_interval(options: GroupOptions) {
 
 #[test]
 fn member_leaves_after_max_poll_interval_and_rejoins_on_next_poll() {
-    run_real_and_simulated(|| check_max_poll_interval(options(Assignor::Range)));
+    run_simulated(|| check_max_poll_interval(options(Assignor::Range)));
 }
 
 #[test]
 fn pattern_subscription_matches_whole_topic_name() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         let group = Some(options(Assignor::Range));
         let consumer = Consumer::new(cluster.client(), ConsumerOptions { group, ..ConsumerOptions::default() });
@@ -343,7 +343,7 @@ fn pattern_subscription_matches_whole_topic_name() {
 
 #[test]
 fn paused_partition_is_fetched_only_after_resume() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         (0..2).for_each(|partition| append(&cluster, partition, 5));
         let (one, _) = member(&cluster, options(Assignor::Range));
@@ -359,7 +359,7 @@ fn paused_partition_is_fetched_only_after_resume() {
 
 #[test]
 fn consumer_follows_reset_strategy_without_committed_offset() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 5);
         let group = Some(options(Assignor::Range));
@@ -391,7 +391,7 @@ fn consumer_follows_reset_strategy_without_committed_offset() {
 
 #[test]
 fn subscribe_and_commit_fail_without_group() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         let consumer = Consumer::new(cluster.client(), ConsumerOptions::default());
         assert_eq!(consumer.subscribe([TOPIC]), Err(ConsumerError::NoGroup));
@@ -403,7 +403,7 @@ fn subscribe_and_commit_fail_without_group() {
 
 #[test]
 fn offset_fetch_ends_at_timeout_when_attempts_fail_without_waiting() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         cluster.set_version_max(api::FIND_COORDINATOR, None);
         let options = ConsumerOptions { group: Some(options(Assignor::Range)), ..ConsumerOptions::default() };

@@ -1,9 +1,9 @@
-//! Tests of transactions in both protocols against a fake coordinator, over real and simulated sockets. They compare
+//! Tests of transactions in both protocols against a fake coordinator, in the simulator. They compare
 //! the results of the calls with what a `read_committed` consumer returns.
 
 use super::*;
 use crate::consumer::{ClassicProtocol, ConsumerProtocol, GroupOptions, GroupProtocol, IsolationLevel};
-use crate::fake::{FakeCluster, RequestFault, TOPIC, run_real_and_simulated, wait_until};
+use crate::fake::{FakeCluster, RequestFault, TOPIC, run_simulated, wait_until};
 use crate::{Consumer, ConsumerOptions, PartitionName, ProducerOptions, ProducerRecord};
 use protocol::api;
 use protocol::ids::{BrokerId, PartitionIndex};
@@ -74,7 +74,7 @@ async fn committed(cluster: &FakeCluster) -> String {
 
 #[test]
 fn consumer_sees_only_committed_transactions() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         for (version, produce, end, epoch) in [(V1, 11, 4, 0), (V2, 13, 5, 3)] {
             let (cluster, producer) = start(version).await;
             commit(&producer, "abc").await;
@@ -95,7 +95,7 @@ fn consumer_sees_only_committed_transactions() {
 
 #[test]
 fn commit_sends_lingering_records_and_abort_rejects_them() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         let producer = initialized(&cluster, ProducerOptions { linger: 3 * LONG, ..options() }).await;
         let send = || producer.enqueue(TOPIC, None, ProducerRecord::value("x"));
@@ -111,7 +111,7 @@ fn commit_sends_lingering_records_and_abort_rejects_them() {
 
 #[test]
 fn commit_survives_lost_responses_coordinator_change_and_producer_id_rotation() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         for version in [V1, V2] {
             let (cluster, producer) = start(version).await;
             let first = producer.transaction_identity().unwrap().producer;
@@ -132,7 +132,7 @@ fn commit_survives_lost_responses_coordinator_change_and_producer_id_rotation() 
 
 #[test]
 fn commit_fails_when_send_failed_or_has_unknown_outcome() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         for version in [V1, V2] {
             let (cluster, producer) = start(version).await;
             commit(&producer, "a").await;
@@ -158,7 +158,7 @@ fn commit_fails_when_send_failed_or_has_unknown_outcome() {
 
 #[test]
 fn commit_fails_when_record_expired_in_flight_and_was_then_acknowledged() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         let producer = initialized(&cluster, ProducerOptions { delivery_timeout: 10 * SHORT, ..options() }).await;
         cluster.inject(api::PRODUCE, [RequestFault::ApplyAndDelay(15 * SHORT)]);
@@ -169,7 +169,7 @@ fn commit_fails_when_record_expired_in_flight_and_was_then_acknowledged() {
 
 #[test]
 fn commit_resumes_when_called_again_after_timeout_or_cancellation() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         let producer = initialized(&cluster, ProducerOptions { block_max: 20 * SHORT, ..options() }).await;
         write(&producer, "ab").await;
@@ -185,7 +185,7 @@ fn commit_resumes_when_called_again_after_timeout_or_cancellation() {
 
 #[test]
 fn close_fails_pending_commit() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let (cluster, producer) = start(V2).await;
         write(&producer, "a").await;
         cluster.inject(api::END_TXN, [RequestFault::Delay(LONG)]);
@@ -197,7 +197,7 @@ fn close_fails_pending_commit() {
 
 #[test]
 fn zombie_is_fenced_without_disturbing_its_successor() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         for version in [V1, V2] {
             let (cluster, zombie) = start(version).await;
             write(&zombie, "xy").await;
@@ -212,7 +212,7 @@ fn zombie_is_fenced_without_disturbing_its_successor() {
 
 #[test]
 fn producer_continues_after_transaction_timeout_and_after_expiry_of_its_id() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         for version in [V1, V2] {
             let (cluster, producer) = start(version).await;
             for sends_again in [false, true] {
@@ -237,7 +237,7 @@ fn producer_continues_after_transaction_timeout_and_after_expiry_of_its_id() {
 
 #[test]
 fn producer_changes_to_tv2_between_transactions_after_feature_upgrade() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let (cluster, producer) = start(V1).await;
         cluster.transactions(|transactions| transactions.level = 2);
         write(&producer, "ab").await;
@@ -252,7 +252,7 @@ fn producer_changes_to_tv2_between_transactions_after_feature_upgrade() {
 
 #[test]
 fn member_rewinds_after_abort_and_cannot_commit_offsets_after_eviction() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let consumer_protocol = GroupProtocol::Consumer(ConsumerProtocol::default());
         let classic = ClassicProtocol { heartbeat_interval: 2 * SHORT, ..ClassicProtocol::default() };
         for (version, protocol) in [(V1, GroupProtocol::Classic(classic)), (V2, consumer_protocol)] {

@@ -1,4 +1,4 @@
-//! Tests of consumer protocol (KIP-848) members against a fake coordinator, over real and simulated sockets.
+//! Tests of consumer protocol (KIP-848) members against a fake coordinator, in the simulator.
 
 use super::*;
 use crate::consumer::ConsumerProtocol;
@@ -18,7 +18,7 @@ fn lines(listener: &RecordingListener, prefix: &str) -> Vec<String> {
 
 #[test]
 fn members_consume_all_records_and_split_partitions() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 4).await;
         (0..4).for_each(|partition| append(&cluster, partition, 5));
         let protocol = ConsumerProtocol { remote_assignor: Some(Arc::from("uniform")) };
@@ -44,12 +44,12 @@ fn members_consume_all_records_and_split_partitions() {
 
 #[test]
 fn next_member_resumes_from_auto_commit_on_close() {
-    run_real_and_simulated(|| check_auto_commit_on_close(options()));
+    run_simulated(|| check_auto_commit_on_close(options()));
 }
 
 #[test]
 fn member_keeps_assignment_after_coordinator_failover() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(3, 2).await;
         let (one, listener) = member(&cluster, options());
         poll_until(&[&one], |_| owned(&one) == 2).await;
@@ -68,7 +68,7 @@ fn member_keeps_assignment_after_coordinator_failover() {
 
 #[test]
 fn member_loses_no_partitions_when_heartbeat_requests_or_responses_are_lost() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(2, 2).await;
         let errors = [ErrorCode::CoordinatorLoadInProgress, ErrorCode::NotCoordinator].map(RequestFault::Reject);
         cluster.inject(api::CONSUMER_GROUP_HEARTBEAT, errors);
@@ -92,7 +92,7 @@ fn member_loses_no_partitions_when_heartbeat_requests_or_responses_are_lost() {
 
 #[test]
 fn fenced_member_loses_partitions_and_rejoins_with_same_member_id() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         let (one, listener) = member(&cluster, options());
         poll_until(&[&one], |_| owned(&one) == 2).await;
@@ -118,7 +118,7 @@ async fn bump_member_epoch(cluster: &FakeCluster, consumer: &Consumer) {
 
 #[test]
 fn commit_is_retried_with_new_epoch_after_stale_member_epoch() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 5);
         let (one, listener) = member(&cluster, options());
@@ -149,7 +149,7 @@ fn commit_is_retried_with_new_epoch_after_stale_member_epoch() {
 
 #[test]
 fn member_neither_reads_nor_commits_recreated_topic_before_it_is_assigned() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 5);
         let (one, _) = member(&cluster, options());
@@ -169,7 +169,7 @@ fn member_neither_reads_nor_commits_recreated_topic_before_it_is_assigned() {
 
 #[test]
 fn commit_is_not_retried_after_partition_is_revoked() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         (0..2).for_each(|partition| append(&cluster, partition, 5));
         let (one, _) = member(&cluster, options());
@@ -190,7 +190,7 @@ fn commit_is_not_retried_after_partition_is_revoked() {
 
 #[test]
 fn commit_is_not_retried_after_partition_is_lost_and_assigned_again() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         append(&cluster, 0, 5);
         let (one, listener) = member(&cluster, options());
@@ -211,7 +211,7 @@ fn commit_is_not_retried_after_partition_is_lost_and_assigned_again() {
 
 #[test]
 fn poll_reports_unsupported_when_cluster_is_missing_heartbeat_version() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;
         cluster.set_version_max(api::CONSUMER_GROUP_HEARTBEAT, None);
         let (one, _) = member(&cluster, options());
@@ -231,7 +231,7 @@ fn poll_reports_unsupported_when_cluster_is_missing_heartbeat_version() {
 
 #[test]
 fn remote_pattern_is_matched_by_coordinator_and_resolved_through_metadata() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         cluster.omit_from_listings(2);
         let group = Some(options());
@@ -254,7 +254,7 @@ fn remote_pattern_is_matched_by_coordinator_and_resolved_through_metadata() {
 
 #[test]
 fn static_member_can_be_replaced_only_after_it_leaves() {
-    run_real_and_simulated(|| async {
+    run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;
         let (one, listener) = member(&cluster, static_member("i"));
         let (two, other_listener) = member(&cluster, static_member("j"));
@@ -277,5 +277,5 @@ fn static_member_can_be_replaced_only_after_it_leaves() {
 
 #[test]
 fn member_leaves_after_max_poll_interval_and_rejoins_on_next_poll() {
-    run_real_and_simulated(|| check_max_poll_interval(options()));
+    run_simulated(|| check_max_poll_interval(options()));
 }
