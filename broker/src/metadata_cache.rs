@@ -165,7 +165,7 @@ impl MetadataCache {
         // The timeouts include the round trip only after every controller has failed, so failover from one unresponsive
         // controller is fast.
         let mut round_trip = Duration::ZERO;
-let mut warn_at = time::now() + STALE_WARNING_INTERVAL;
+        let mut warn_at = time::now() + STALE_WARNING_INTERVAL;
         while !shutdown.is_requested() {
             round_trip = round_trip.min(source.heartbeats.round_trip());
             let known = source.controllers.known();
@@ -183,7 +183,7 @@ let mut warn_at = time::now() + STALE_WARNING_INTERVAL;
             match response.and_then(|response| self.apply(response, source.metadata_versions, &mut publish)) {
                 Ok((leader, has_changes)) => {
                     selector.on_response(leader, has_changes, monotonic_now());
-warn_at = time::now() + STALE_WARNING_INTERVAL;
+                    warn_at = time::now() + STALE_WARNING_INTERVAL;
                 }
                 Err(MetadataFetchError::Rejected(ErrorCode::OffsetOutOfRange)) => {
                     runtime::reachable!("running broker has metadata that the quorum lost");
@@ -200,11 +200,11 @@ warn_at = time::now() + STALE_WARNING_INTERVAL;
                     connections.remove(&target);
                     let wait = selector.on_failure();
                     tracing::debug!(controller = target.0, %error, ?wait, "metadata fetch failed");
-// Nothing else shows this while the heartbeats succeed.
-if time::now() >= warn_at {
-tracing::warn!(%error, "cannot fetch metadata: this broker misses changes of leaders and topics");
-warn_at = time::now() + STALE_WARNING_INTERVAL;
-}
+                    // Nothing else shows this while the heartbeats succeed.
+                    if time::now() >= warn_at {
+                        tracing::warn!(%error, "cannot fetch metadata: this broker misses changes of leaders and topics");
+                        warn_at = time::now() + STALE_WARNING_INTERVAL;
+                    }
                     if !wait.is_zero() {
                         round_trip = source.heartbeats.round_trip();
                         let _ = time::timeout(wait, shutdown.requested()).await;

@@ -7,7 +7,9 @@
 use crate::image::{BrokerImage, Image, PartitionImage, SecurityImage, TopicImage, changed_keys};
 use crate::record::{ConfigResource, Record};
 use collections::{SortedMap, SortedSet};
-use protocol::ids::{ProducerId, BrokerEpoch, BrokerId, DirectoryId, MetadataOffset, PartitionIndex, TopicId, TopicPartition};
+use protocol::ids::{
+    BrokerEpoch, BrokerId, DirectoryId, MetadataOffset, PartitionIndex, ProducerId, TopicId, TopicPartition,
+};
 use protocol::internal::abandon;
 use std::sync::Arc;
 
@@ -170,15 +172,16 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
         Record::ClientQuota { entity, kind, value } => security(image).set_quota(entity, *kind, *value),
         Record::NoOp => {}
     }
-    image.offset = offset.next(); }
+    image.offset = offset.next();
+}
 
 fn allocate_producer_ids(image: &mut Image, next_producer_id: ProducerId) {
-            let allocated = image.producer_ids.next_producer_id;
-            assert!(
-                next_producer_id > allocated,
-                "producer ids below {allocated} are already allocated, but the new block ends at {next_producer_id}"
-            );
-            image.producer_ids.next_producer_id = next_producer_id;
+    let allocated = image.producer_ids.next_producer_id;
+    assert!(
+        next_producer_id > allocated,
+        "producer ids below {allocated} are already allocated, but the new block ends at {next_producer_id}"
+    );
+    image.producer_ids.next_producer_id = next_producer_id;
 }
 
 fn security(image: &mut Image) -> &mut SecurityImage {
