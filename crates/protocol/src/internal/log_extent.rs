@@ -13,7 +13,7 @@ pub const EPOCHS_MAX: usize = 16;
 pub struct LogExtent {
     /// The leader epoch of the last record, or `None` if the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Whether more than the header of one batch shows that epoch, so that it is no flipped bit.
+    /// Whether more than the header of one batch showed that epoch at the last start.
     pub is_last_epoch_confirmed: bool,
     /// The log end offset.
     pub end: Offset,
@@ -37,13 +37,14 @@ impl LogExtent {
     /// Returns whether electing this log instead of `other` loses nothing, although `other` ends in a later leader epoch.
     /// That epoch has one batch, and this log has the same one or has committed its offset. The high watermark proves that only
     /// without an `unclean_epoch`: an unclean election reuses offsets, and a checkpoint may be from before it. It may also be later
-    /// than a log from a backup, so it does not count against a confirmed epoch.
+    /// than a log from a backup, so it does not count against a batch that is committed in a confirmed epoch.
     pub fn refutes(&self, other: &Self, unclean_epoch: Option<LeaderEpoch>) -> bool {
         let Some(start) = other.disputed_offset(self) else { return false };
         let batch = |log: &Self| log.batches.iter().find(|(at, _)| *at == start)?.1;
         let epoch_before = |log: &Self| log.epochs.iter().rfind(|(_, at)| *at < start).map(|(epoch, _)| *epoch);
         let is_same = batch(self) == batch(other) && epoch_before(self) == epoch_before(other);
-        let is_committed = start < self.high_watermark && unclean_epoch.is_none() && !other.is_last_epoch_confirmed;
+        let is_confirmed = other.is_last_epoch_confirmed && start < other.high_watermark;
+        let is_committed = start < self.high_watermark && unclean_epoch.is_none() && !is_confirmed;
         batch(other).is_some_and(|(end, _)| end == other.end) && (is_same || is_committed)
     }
 
@@ -54,7 +55,7 @@ impl LogExtent {
     /// the latter. Records of `abandoned` epochs only break a tie (`broker/src/partition/state/inherited.rs`). Damaged
     /// records count as present, because any other replica can replace them after the election.
     pub fn compare(&self, other: &Self, abandoned: &[Range<LeaderEpoch>]) -> Ordering {
-        let without = |abandoned| match (self.end_without(abandoned), other.end_without(abandoned)) {
+        let without = |abandoned| match (self.end_against(other, abandoned), other.end_against(self, abandoned)) {
             ((Some(own), _), (Some(others), _)) if own != others => own.cmp(&others),
             ((_, own), (_, others)) => own.cmp(&others),
         };
@@ -62,9 +63,13 @@ impl LogExtent {
     }
 
     /// Returns the last leader epoch and the end offset, without the records of `abandoned` epochs that end the log.
-    fn end_without(&self, abandoned: &[Range<LeaderEpoch>]) -> (Option<LeaderEpoch>, Offset) {
+    /// They count if `other` ends below the high watermark: a leader that lacked committed records may have abandoned them,
+    /// after an unclean election or a metadata restore. A lower high watermark may be from after a truncation that was undone.
+    fn end_against(&self, other: &Self, abandoned: &[Range<LeaderEpoch>]) -> (Option<LeaderEpoch>, Offset) {
         let is_abandoned = |epoch| abandoned.iter().any(|epochs| epochs.contains(&epoch));
-        let Some(last) = self.last_epoch.filter(|last| is_abandoned(*last)) else { return (self.last_epoch, self.end) };
+        let Some(last) = self.last_epoch.filter(|last| is_abandoned(*last) && self.high_watermark <= other.end) else {
+            return (self.last_epoch, self.end);
+        };
         let last_kept = self.epochs.windows(2).rfind(|pair| pair[0].0 < last && !is_abandoned(pair[0].0));
         // Only committed records are deleted, so a first epoch above the high watermark means that the list is cut short.
         let deleted_below = self.epochs.first().map_or(self.end, |(_, start)| *start).min(self.high_watermark);
@@ -122,7 +127,9 @@ mod tests {
         assert_eq!([None, Some(2), Some(3)].map(|unclean| refutes(&[(2, 0)], unclean)), [true, false, false]);
         assert!(!refutes(&[(2, 0), (3, 9)], None) && !refutes(&[], None));
         let from_backup = LogExtent { high_watermark: Offset(10), ..log(&[(2, 0)], 10) };
-        assert!(!from_backup.refutes(&LogExtent { is_last_epoch_confirmed: true, ..doubtful }, None));
+        let restarted = LogExtent { is_last_epoch_confirmed: true, ..doubtful };
+        assert!(from_backup.refutes(&restarted, None), "a clean shutdown checkpoints a flipped epoch too");
+        assert!(!from_backup.refutes(&LogExtent { high_watermark: Offset(10), ..restarted }, None));
     }
 
     #[test]
@@ -131,7 +138,8 @@ mod tests {
             let deposed = LogExtent { high_watermark: Offset(high_watermark), ..log(&[(1, 9)], 20) };
             deposed.compare(&log(&[(0, 0)], other_end), &[LeaderEpoch(1)..LeaderEpoch(2)])
         };
-        assert!(compare(9, 9).is_gt() && compare(20, 10).is_lt() && compare(5, 6).is_lt());
+        assert!(compare(9, 9).is_gt() && compare(10, 10).is_lt() && compare(5, 6).is_lt());
+        assert!(compare(11, 10).is_gt(), "the other log lacks committed records");
     }
 
     #[test]

@@ -93,7 +93,9 @@ impl History {
             let mut epochs: Vec<_> = log.iter().zip(0..).map(|(epoch, at)| (LeaderEpoch(*epoch), Offset(at))).collect();
             epochs.dedup_by_key(|(epoch, _)| *epoch);
             let (last_epoch, end) = (log.last().copied().map(LeaderEpoch), Offset(log.len() as i64));
-            LogExtent { last_epoch, end, epochs, ..LogExtent::default() }
+            // The checkpoint may be later than the log.
+            let high_watermark = end.min(Offset(self.committed.len() as i64));
+            LogExtent { last_epoch, end, epochs, high_watermark, ..LogExtent::default() }
         };
         let mut abandoned = Vec::new();
         self.skipped.iter().for_each(|(start, end)| abandon(&mut abandoned, *start..*end));
