@@ -15,7 +15,7 @@ use crate::{
 use protocol::{
     compression::Compression,
     ids::Offset,
-    record_batch::{BatchError, BatchHeader, HEADER_BYTES, MAGIC_AT, check_crc, records},
+    record_batch::{BatchError, BatchHeader, DecompressedBatch, HEADER_BYTES, MAGIC_AT, check_crc},
 };
 use runtime::disk::File;
 use std::{io, iter::once, mem, ops::Range};
@@ -362,6 +362,12 @@ impl SegmentScanner {
         batch[LENGTH_AT].copy_from_slice(&header.batch_length.to_be_bytes());
         batch[MAGIC_AT] = 2;
         let has_ended = end == self.size || is_followed && !is_lost || header.compression() == Some(Compression::None);
-        Ok(has_ended && records(&batch, DECOMPRESSED_BYTES_MAX).is_ok())
+        if !has_ended || self.reader.budget == 0 {
+            return Ok(false);
+        }
+        let size = DecompressedBatch::decompress_and_validate(&batch, DECOMPRESSED_BYTES_MAX).ok().map(|it| it.size());
+        // An error does not say how much was decompressed before it.
+        self.reader.budget = self.reader.budget.saturating_sub(size.unwrap_or(DECOMPRESSED_BYTES_MAX) as u64);
+        Ok(size.is_some())
     }
 }

@@ -42,6 +42,11 @@ impl<'a> DecompressedBatch<'a> {
         Ok(decompressed)
     }
 
+    /// Returns the size of the decompressed records, in bytes.
+    pub fn size(&self) -> usize {
+        self.payload.len()
+    }
+
     /// Returns an iterator over the records.
     pub fn records(&self) -> RecordViews<'_> {
         RecordViews::new(&self.header, &self.payload)

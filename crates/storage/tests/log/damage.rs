@@ -5,7 +5,7 @@ use crate::{corruption::batch_with_value, support::*};
 use gregor_storage::{Log, LogConfig, LogSlice, ReadError, RecoveryMode};
 use protocol::{
     ids::{LeaderEpoch, Offset},
-    record_batch::patch,
+    record_batch::{crc32c, patch},
 };
 use runtime::{
     disk::{Disk, OpenMode},
@@ -330,14 +330,20 @@ fn flipped_bits_in_last_three_headers_neither_raise_log_end_nor_cut_intact_batch
 
 #[test]
 fn search_through_forged_batches_gives_up_without_lowering_log_end() {
-    // Every second forged batch is valid, or few are.
-    for period in [2, 4000] {
+    // Every second forged batch is valid, or few are. It takes far fewer if they must be decompressed.
+    for (count, period, is_compressed) in [(8001, 2, false), (8001, 4000, false), (41, 2, true)] {
         simulated(1, move |disk, device| async move {
-            let forged = (0..8001).flat_map(|index| {
+            let forged = (0..count).flat_map(|index| {
                 let mut batch = plain_batch(1, 0);
                 batch[..8].copy_from_slice(&i64::to_be_bytes(2 + index));
                 batch[12..16].fill(0);
                 batch[40] ^= u8::from(index % period != 0);
+                if is_compressed && index % period != 0 {
+                    // Invalid zstd, with a length that only its records could restore.
+                    (batch[22], batch[11]) = (4, batch[11] - 3);
+                    let crc = crc32c(&batch[21..]);
+                    batch[17..21].copy_from_slice(&crc.to_be_bytes());
+                }
                 batch
             });
             let mut log = create(&disk, LogConfig::default()).await;
@@ -352,7 +358,7 @@ fn search_through_forged_batches_gives_up_without_lowering_log_end() {
             *bytes.last_mut().expect("the log has batches") ^= 1;
             disk.write_atomically(path, &bytes).await.expect("disk is healthy");
             let log = open(&disk, LogConfig::default(), CHECK_ALL).await.expect("log should open");
-            assert_eq!(log.log_end_offset(), Offset(9004), "period {period}");
+            assert_eq!(log.log_end_offset(), Offset(9004), "{count} batches, period {period}");
         });
     }
 }
