@@ -97,6 +97,8 @@ pub struct Replica {
     pub unsynced_truncation: Option<(Offset, Offset)>,
     /// The batches that this truncation removed. They reappear if the removal of their segments is not durable.
     truncated_batches: Vec<Batch>,
+    /// Whether damage keeps these batches in their file, so that no sync makes this truncation durable.
+    keeps_truncated_bytes: bool,
     /// The offset below which the log was durable before this truncation.
     previously_synced: Offset,
     /// Whether a full truncation has started and not finished. The old contents need not survive.

@@ -136,6 +136,8 @@ pub enum LogEvent {
         to: Offset,
         /// The previous log end offset.
         from: Offset,
+        /// Whether damage keeps the records in their file, so that a restart before the repair restores them.
+        keeps_bytes: bool,
     },
     /// A full truncation is about to start. If it fails partway, any prefix of the log may remain.
     Emptying {
@@ -277,7 +279,7 @@ impl Event for LogEvent {
                 into.i64(i64::from(leader_epoch.0));
                 into.u64(u64::from(*crc) << 1 | u64::from(*origin == AppendOrigin::Leader));
             }
-            Self::Truncated { partition: tp, to, from } => {
+            Self::Truncated { partition: tp, to, from, .. } => {
                 partition(into, tp);
                 into.i64(to.0);
                 into.i64(from.0);

@@ -78,7 +78,7 @@ fn log(event: &LogEvent) -> EventText {
             let what = format!("appends {base_offset} to {last_offset} in epoch {leader_epoch} as {role}");
             text(partition, false, what)
         }
-        LogEvent::Truncated { partition, to, from } => {
+        LogEvent::Truncated { partition, to, from, .. } => {
             text(partition, true, format!("truncates its log from {from} to {to}"))
         }
         LogEvent::Emptying { partition, at } => text(partition, true, format!("starts to reset its log to {at}")),

@@ -184,7 +184,10 @@ impl Fixture {
     }
 
     pub fn truncate(self, broker: i32, from: i64, to: i64) -> Self {
-        self.log(broker, LogEvent::Truncated { partition: orders(), to: Offset(to), from: Offset(from) })
+        self.log(
+            broker,
+            LogEvent::Truncated { partition: orders(), to: Offset(to), from: Offset(from), keeps_bytes: false },
+        )
     }
 
     /// A leader reports its high watermark, ISR and maximal ISR, with an effective min ISR of 2.

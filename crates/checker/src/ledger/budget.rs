@@ -375,7 +375,8 @@ impl Ledger {
 
     /// Records that a replica is in the ISR. If its corrupt batches were removed, it has been re-replicated.
     pub(super) fn clear_repaired_corruption(&mut self, broker: BrokerId, partition: TopicPartition) {
-        let is_final = self.replica(broker, partition).is_none_or(|replica| !replica.is_being_replaced);
+        let is_final =
+            self.replica(broker, partition).is_none_or(|it| !it.is_being_replaced && !it.keeps_truncated_bytes);
         if is_final && self.corruption.get(&(broker, partition)).is_some_and(|corruption| corruption.removed) {
             self.corruption.remove(&(broker, partition));
             self.health.repaired_at.insert((broker, partition), self.now);

@@ -57,21 +57,21 @@ impl Ledger {
             // The copy gets the remaining records, and is synced before it takes the name of the log.
             DirectoryAction::Frozen => {
                 let mut copy = replica.clone();
-                copy.synced_up_to(copy.log_end_offset);
+                copy.replaced_by_copy();
                 node.second_logs.insert(tp, copy);
             }
-            DirectoryAction::Moved => replica.synced_up_to(replica.log_end_offset),
+            DirectoryAction::Moved => replica.replaced_by_copy(),
             DirectoryAction::Rebuilt { log_end_offset } => {
                 let (to, from) = (*log_end_offset, replica.log_end_offset);
                 (replica.damaged, replica.is_being_replaced) = (Vec::new(), true);
                 if to < from {
-                    self.log_event(broker, &LogEvent::Truncated { partition: tp, to, from });
+                    self.log_event(broker, &LogEvent::Truncated { partition: tp, to, from, keeps_bytes: false });
                 }
                 self.remove_corrupt_batches(broker, tp);
             }
             DirectoryAction::Unfrozen if replica.is_being_replaced => {
                 replica.is_being_replaced = false;
-                replica.synced_up_to(replica.log_end_offset);
+                replica.replaced_by_copy();
                 if self.image.partition(tp).is_some_and(|state| state.isr.contains(&broker)) {
                     self.clear_repaired_corruption(broker, tp);
                 }

@@ -101,9 +101,20 @@ impl Ledger {
 }
 
 impl Replica {
-    pub(super) fn synced_up_to(&mut self, up_to: Offset) {
+    /// Records that the log is now a synced copy, which has no truncated bytes.
+    pub(super) fn replaced_by_copy(&mut self) {
+        self.keeps_truncated_bytes = false;
+        self.synced_up_to(self.log_end_offset);
+    }
+
+    /// Returns the highest offset at which the log can end if its unsynced truncation is undone.
+    pub fn end_before_truncation(&self) -> Offset {
+        self.unsynced_truncation.map_or(self.log_end_offset, |(_, from)| from.max(self.log_end_offset))
+    }
+
+    fn synced_up_to(&mut self, up_to: Offset) {
         self.synced = self.synced.max(up_to);
-        self.unsynced_truncation = self.unsynced_truncation.filter(|(to, _)| up_to < *to);
+        self.unsynced_truncation = self.unsynced_truncation.filter(|(to, _)| up_to < *to || self.keeps_truncated_bytes);
         if self.unsynced_truncation.is_none() {
             self.forget_truncated();
         }
@@ -123,6 +134,7 @@ impl Replica {
 
     fn forget_truncated(&mut self) {
         (self.truncated_batches, self.previously_synced) = (Vec::new(), Offset::ZERO);
+        self.keeps_truncated_bytes = false;
     }
 
     fn opened(&mut self, cleaned: &CompactionHistory, log_start_offset: Offset, log_end_offset: Offset) {
@@ -192,7 +204,8 @@ impl Replica {
                 self.log_end_offset = last_offset.plus(1);
             }
             LogEvent::Cleaned { from, to, batches, .. } => cleaned.observe(self, (*from, *to), batches),
-            LogEvent::Truncated { to, from, .. } => {
+            LogEvent::Truncated { to, from, keeps_bytes, .. } => {
+                self.keeps_truncated_bytes |= *keeps_bytes;
                 let (lowest, highest) = self.unsynced_truncation.unwrap_or((*to, *from));
                 self.unsynced_truncation = Some((lowest.min(*to), highest.max(*from)));
                 self.save_truncated(*to);
@@ -209,7 +222,7 @@ impl Replica {
                     unclean: self.unclean,
                     lost_data: self.lost_data,
                     lost_below: self.lost_below,
-                    unsynced_truncation: (*at < self.log_end_offset).then_some((*at, self.log_end_offset)),
+                    unsynced_truncation: Some((*at, self.end_before_truncation())).filter(|(to, from)| to < from),
                     truncated_batches: std::mem::take(&mut self.truncated_batches),
                     previously_synced: self.previously_synced,
                     ..Replica::default()

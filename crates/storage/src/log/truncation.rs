@@ -50,7 +50,7 @@ impl Log {
         let marked = self.mark_truncated(offset);
         let truncation = marked.and_then(|()| self.truncate_segments(offset));
         let (truncation, removed) = self.offline_on_error(truncation)?;
-        let to = self.log_end_offset();
+        let (to, keeps_bytes) = (self.log_end_offset(), truncation.is_none());
         let marked = self.mark_truncated(to);
         self.offline_on_error(marked)?;
         if self.epochs.truncate_from_end(runtime::mutated!("epochs-kept-on-truncation", to, Offset(i64::MAX))) {
@@ -72,7 +72,7 @@ impl Log {
             self.offline_on_error(truncated)?;
         }
         let partition = self.partition;
-        self.emit(|| LogEvent::Truncated { partition, to, from });
+        self.emit(|| LogEvent::Truncated { partition, to, from, keeps_bytes });
         self.emit_epochs();
         runtime::sometimes!(removed, "log truncation deleted a file");
         self.assert_invariants();

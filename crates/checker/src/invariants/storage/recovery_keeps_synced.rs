@@ -90,8 +90,7 @@ impl Check for RecoveryKeepsSynced {
             ));
         }
         // An unsynced truncation may be undone, and a partial write may have left complete batches.
-        let untruncated = replica.unsynced_truncation.map_or(Offset::ZERO, |(_, from)| from);
-        let before = replica.log_end_offset.max(untruncated).max(replica.failed_write_end);
+        let before = replica.end_before_truncation().max(replica.failed_write_end);
         if *log_end_offset > before {
             return Err(format!("{partition}: broker {broker} wrote up to {before}, but recovered {log_end_offset}"));
         }
@@ -219,6 +218,30 @@ mod tests {
     fn check_fails_when_power_loss_drops_synced_records() {
         assert!(verdict(&[true], 1).is_ok());
         assert!(verdict(&[true], 0).is_err());
+    }
+
+    #[test]
+    fn check_allows_undoing_synced_truncation_only_while_damage_keeps_its_bytes() {
+        let partition = orders();
+        let recovers = |keeps_bytes, later: &[LogEvent], end| {
+            let fixture =
+                (0..3).fold(Fixture::new(INVARIANT), |fixture, at| fixture.append(1, at, 0, 9, AppendOrigin::Leader));
+            let (to, from) = (Offset(1), Offset(3));
+            let fixture = fixture.log(1, LogEvent::Truncated { partition, to, from, keeps_bytes });
+            let fixture = fixture.log(1, LogEvent::Synced { partition, up_to: to });
+            let fixture = later.iter().fold(fixture, |fixture, event| fixture.log(1, event.clone()));
+            let fixture = fixture.inject(ClusterEvent::Crashed { broker: 1, power: true });
+            let (log_start_offset, log_end_offset) = (Offset(0), Offset(end));
+            let opened = LogEvent::Opened { partition, log_start_offset, log_end_offset, truncated_bytes: 0 };
+            fixture.log(1, opened).verdict.is_ok()
+        };
+        assert!(recovers(true, &[], 3));
+        assert!(!recovers(true, &[], 4));
+        assert!(!recovers(false, &[], 3));
+        let at = Offset(2);
+        let reset = [LogEvent::Restarted { partition, at }, LogEvent::Synced { partition, up_to: at }];
+        assert!(recovers(true, &reset[..1], 3));
+        assert!(!recovers(true, &reset, 3));
     }
 
     #[test]
