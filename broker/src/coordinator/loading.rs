@@ -61,11 +61,11 @@ pub(super) async fn load<S: CoordinatorShard>(
                 return Err(ShardLoadError::Unreadable);
             }
         };
-        offset = slice.next_offset;
         let checked =
-            replica.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.slice.read())).await;
+            replica.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.read())).await;
         match checked {
-            Ok((Ok(()), Ok(bytes))) => {
+            Ok((Ok(()), Ok((bytes, next_offset)))) => {
+                offset = next_offset;
                 skipped += replay::<S>(&bytes, &mut loader);
                 reads += 1;
             }

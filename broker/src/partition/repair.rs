@@ -298,8 +298,5 @@ fn read_verified(found: &LogSlice, end: Offset) -> Result<(Vec<u8>, Offset), Log
     if found.base_offset >= end {
         return Ok((Vec::new(), end));
     }
-    let records = found.slice.read().map_err(|error| LogError::io("read", "a segment", error))?;
-    // The slice ends at the base offset of the next batch, which is not verified.
-    let last = protocol::record_batch::batches(&records).flatten().last().map(|(header, _)| header.next_offset());
-    Ok((records, last.unwrap_or(found.base_offset)))
+    found.read().map_err(|error| LogError::io("read", "a segment", error))
 }

@@ -15,7 +15,7 @@ use crate::{
 };
 use protocol::{
     ids::Offset,
-    record_batch::{BatchHeader, HEADER_BYTES, check_crc},
+    record_batch::{BatchHeader, HEADER_BYTES, batches, check_crc},
 };
 use runtime::disk::{File, FileSlice};
 use std::{io, ops::Range, sync::Arc};
@@ -31,8 +31,8 @@ pub struct LogSlice {
     /// The base offset of the first batch, which may be below the requested offset. For an empty slice, the requested
     /// offset.
     pub base_offset: Offset,
-    /// The offset after the last batch, at which the next read starts. Even if a header is corrupt, it is within the
-    /// bound of the read, and no verified batch ends above it.
+    /// An offset within the bound of the read, above which no verified batch ends. It may come from the header after
+    /// the slice, which is not verified, so a reader that must skip nothing continues where [`Self::read`] says.
     pub next_offset: Offset,
     /// Whether the slice ends with its segment's last batch.
     pub ends_segment: bool,
@@ -101,6 +101,17 @@ impl LogSlice {
             let prefix = (error.is_corruption() && !prefix.slice.is_empty()).then_some(prefix);
             Box::new(InvalidSlice { error, prefix })
         })
+    }
+
+    /// Returns the batches and the offset after the last one, at which the next read starts. Both can be trusted only
+    /// if [`Self::check`] succeeds. Blocks on a page cache miss.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn read(&self) -> io::Result<(Vec<u8>, Offset)> {
+        let bytes = self.slice.read()?;
+        let end = batches(&bytes).flatten().last().map_or(self.base_offset, |(header, _)| header.next_offset());
+        Ok((bytes, end))
     }
 
     /// Returns the prefix that ends with the first batch to reach the offset `end`, and its batch headers. They can be

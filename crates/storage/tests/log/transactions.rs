@@ -561,10 +561,12 @@ fn next_offset_covers_verified_batches_and_respects_bound_when_base_offset_is_co
             assert!(flip());
             for read in (0..8).filter_map(|count| log.read(Offset(0), bound, count * size + 1, true).ok()) {
                 let verified = read.check_prefix().map_or_else(|invalid| invalid.prefix, |()| Some(read.clone()));
-                let length = verified.map_or(0, |verified| verified.slice.length);
+                let length = verified.as_ref().map_or(0, |verified| verified.slice.length);
                 prefixes += usize::from(0 < length && length < read.slice.length);
                 let end = Offset(2 * (length as usize / size) as i64);
                 assert!((end..=bound).contains(&read.next_offset), "bit {bit} of batch {batch}: {end}, {read:?}");
+                let resumes_at = verified.map_or(end, |verified| verified.read().expect("disk is healthy").1);
+                assert_eq!(resumes_at, end, "bit {bit} of batch {batch}");
             }
             assert!(flip());
         }
