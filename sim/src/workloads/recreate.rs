@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// How long the client produces to each incarnation of the topic.
 const TOPIC_LIFETIME: Duration = Duration::from_secs(3);
-/// The producer's request and delivery timeout. Records still pending after it are abandoned with the topic.
+/// The producer's timeouts. Records still pending after them are abandoned with the topic.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The admin client's shortest retry backoff. A deletion that took longer may have been retried, and the first request
 /// may still be in flight.
@@ -38,6 +38,8 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec) {
         let options = ProducerOptions {
             delivery_timeout: PRODUCE_TIMEOUT,
             request_timeout: PRODUCE_TIMEOUT,
+            // After a late deletion, a send waits for a topic that only this loop creates again.
+            block_max: PRODUCE_TIMEOUT,
             ..spec.options.producer()
         };
         let producer = Producer::new(cluster.clone(), options);
