@@ -21,6 +21,17 @@ use protocol::{
 /// More than any workload's batch has after decompression.
 const BATCH_BYTES_MAX: usize = 1 << 26;
 
+/// A writer that has sent only invalid batches to a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct InvalidWriter<'a> {
+    /// The writer's number.
+    pub writer: u32,
+    /// The partition that must reject its batches.
+    pub tp: TopicPartition,
+    /// The reason and the remedy.
+    pub why: &'a str,
+}
+
 /// What the brokers have answered to the producers during one liveness check.
 #[derive(Clone, Debug, Default)]
 pub struct Rejections {
@@ -50,12 +61,11 @@ impl Rejections {
         }
     }
 
-    /// Returns the writers that have sent only invalid batches to some partition, the latest after the time `since`,
-    /// each with the reason and the remedy.
-    pub fn invalid_writers(&self, since: u64) -> impl Iterator<Item = (u32, &str)> {
-        self.latest.iter().filter_map(move |((host, _), latest)| {
+    /// Returns the writers that have sent only invalid batches to some partition, the latest after the time `since`.
+    pub fn invalid_writers(&self, since: u64) -> impl Iterator<Item = InvalidWriter<'_>> {
+        self.latest.iter().filter_map(move |((host, tp), latest)| {
             let (_, why) = latest.as_ref().filter(|(at, _)| *at >= since)?;
-            Some((*self.writers.get(host)?, why.as_str()))
+            Some(InvalidWriter { writer: *self.writers.get(host)?, tp: *tp, why })
         })
     }
 }

@@ -4,7 +4,7 @@
 //! the cluster can spare one, and all nodes are shut down.
 
 use super::*;
-use crate::{ledger::Ledger, recording::liveness::ClientLiveness};
+use crate::{ledger::Ledger, recording::{liveness::ClientLiveness, rejections::InvalidWriter}};
 use client::{IsolationLevel, PartitionName};
 use collections::SortedSet;
 use metadata::{
@@ -55,6 +55,11 @@ pub(super) fn partitions_of(
     topic.partitions().map(|(partition, state)| {
         (TopicPartition { topic_id: topic.id, partition }, PartitionName::new(&topic.name, partition), state)
     })
+}
+
+/// Returns whether a topic rejects the batches of one of these writers.
+fn rejects(ledger: &Ledger, topic: &str, invalid: &[InvalidWriter<'_>]) -> bool {
+    ledger.image.topic_by_name(topic).is_some_and(|topic| invalid.iter().any(|it| it.tp.topic_id == topic.id))
 }
 
 impl Runner {
@@ -199,12 +204,15 @@ impl Runner {
     /// responds to a new client.
     async fn await_progress(&mut self, running: &mut RunningClients, suffix: &str) -> Result<(), AbortReason> {
         let (began_at, written) = (now_ns(), self.begin_progress_check());
-        while let Some(why) = self.stalled_client(running, &written).or_else(|| self.stalled_transaction(running)) {
+        let stalled = |runner: &Self, invalid: &[InvalidWriter<'_>]| {
+            runner.stalled_client(running, &written, invalid).or_else(|| runner.stalled_transaction(running, invalid))
+        };
+        while stalled(self, &[]).is_some() {
             let deadline = began_at + PROGRESS_TIMEOUT_NS + self.allowance_ns().max(self.discovery_ns());
-            if now_ns() >= deadline && self.fail_for_invalid_batches() {
-                return Err(None);
+            if now_ns() >= deadline {
+                return Err(self.blame_stall(stalled).map(|why| format!("{why}{suffix}")));
             }
-            self.tick_or_fail(deadline, || format!("{why}{suffix}")).await?;
+            self.tick_or_fail(u64::MAX, String::new).await?;
         }
         let serving = workloads::probe_brokers(&mut self.cluster);
         self.unless_violated(serving).await?.map_err(|why| Some(format!("{why}{suffix}")))
@@ -253,26 +261,31 @@ impl Runner {
         writers
     }
 
-    /// Blames a missed deadline on the scenario if a writer that must make progress keeps sending only invalid batches,
-    /// and returns whether it has. A writer that has fallen silent after a rejection is stuck, which is a bug.
-    pub(super) fn fail_for_invalid_batches(&mut self) -> bool {
+    /// Judges a missed deadline. It is the scenario's mistake if writers that must make progress keep sending only invalid
+    /// batches, and `stalled` finds nothing that they do not explain. A writer that has fallen silent after a rejection
+    /// is stuck, which is a bug.
+    pub(super) fn blame_stall(&mut self, stalled: impl Fn(&Self, &[InvalidWriter<'_>]) -> Option<String>) -> AbortReason {
         let rejections = self.cluster.shared().borrow().liveness.rejections.clone().unwrap_or_default();
-        let mut invalid = rejections.invalid_writers(now_ns().saturating_sub(PROGRESS_TIMEOUT_NS / 2));
-        let Some((writer, why)) = invalid.find(|(writer, _)| !self.has_oversized_records(*writer)) else {
-            return false;
-        };
-        self.setup_error = Some(format!("the brokers must reject the batches of producer {writer}, because {why}"));
-        true
+        let invalid = rejections.invalid_writers(now_ns().saturating_sub(PROGRESS_TIMEOUT_NS / 2));
+        let invalid: Vec<_> = invalid.filter(|it| !self.has_oversized_records(it.writer)).collect();
+        let unexplained = stalled(self, &invalid);
+        if unexplained.is_none() {
+            let InvalidWriter { writer, why, .. } = invalid.first().expect("only an invalid writer explains a stall");
+            self.setup_error = Some(format!("the brokers must reject the batches of producer {writer}, because {why}"));
+        }
+        unexplained
     }
 
     /// Describes a client that makes no progress, if there is one. On a topic without a live producer, consumers must
     /// read everything that was written. The clients of a topic are not checked while one of its partitions is
     /// offline, because requests that wait for that partition may block the others. A slow group may have a long
-    /// backlog before any new record, so `groups_skip_nothing` checks instead that it is not stuck.
+    /// backlog before any new record, so `groups_skip_nothing` checks instead that it is not stuck. The topics of the
+    /// `invalid` writers are left out.
     pub(super) fn stalled_client(
         &self,
         running: &RunningClients,
         written: &SortedMap<TopicPartition, Offset>,
+        invalid: &[InvalidWriter<'_>],
     ) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
@@ -282,7 +295,7 @@ impl Runner {
             topic.flat_map(partitions_of).map(|(tp, name, _)| (tp, name)).collect::<Vec<_>>()
         };
         let offline = self.offline_partitions();
-        let is_checked = |topic: &str| offline.iter().all(|partition| *partition.name.topic != *topic);
+        let is_checked = |topic: &str| !rejects(ledger, topic, invalid) && offline.iter().all(|it| *it.name.topic != *topic);
         let writers: Vec<_> = self.able(running.writers()).into_iter().filter(|(_, topic)| is_checked(topic)).collect();
         for (writer, topic) in &writers {
             if let Some((_, name)) = partitions(topic).into_iter().find(|(tp, _)| !survivors.has_written(*writer, *tp))
@@ -340,14 +353,17 @@ impl Runner {
         self.stalled_share_group(&is_written)
     }
 
-    /// Describes a `transact` client, or a pipeline with new input, that has committed no new record.
-    pub(super) fn stalled_transaction(&self, running: &RunningClients) -> Option<String> {
+    /// Describes a `transact` client, or a pipeline with new input, that has committed no new record. Transactions
+    /// span topics and feed pipelines, so none is checked if one of the `invalid` writers is transactional.
+    pub(super) fn stalled_transaction(&self, running: &RunningClients, invalid: &[InvalidWriter<'_>]) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
-        if !self.expects_transactions_to_end() {
+        let (mut writers, transactors) = (self.able(running.writers()), self.able(running.transactors()));
+        let are_plain = invalid.iter().all(|it| writers.iter().any(|(writer, _)| *writer == it.writer));
+        if !are_plain || !self.expects_transactions_to_end() {
             return None;
         }
-        let (writers, transactors) = (self.able(running.writers()), self.able(running.transactors()));
+        writers.retain(|(_, topic)| !rejects(&shared.checker.ledger, topic, invalid));
         if let Some((writer, _)) = transactors.iter().find(|(writer, _)| !shared.liveness.has_committed(*writer)) {
             return Some(format!("producer {writer} has committed no new transaction"));
         }

@@ -9,6 +9,7 @@ use super::{Runner, ending::PROGRESS_TIMEOUT_NS, timeline::BegunFault};
 use crate::{
     event::ClusterEvent,
     ledger::{LastingFaults, NEVER, SECOND},
+    recording::rejections::InvalidWriter,
     workloads::RunningClients,
 };
 use runtime::{
@@ -64,11 +65,13 @@ impl Runner {
             if fenced.is_none() || is_healing {
                 all_unfenced_at = now_ns();
             }
+            let stalled_client = |runner: &Self, invalid: &[InvalidWriter<'_>]| {
+                runner.stalled_client(running, written.as_ref()?, invalid)
+                    .or_else(|| runner.stalled_transaction(running, invalid).filter(|_| !has_rivals))
+            };
             let stalled = match (&written, fenced) {
                 (Some(_), Some(id)) => format!("broker {id} reaches the active controller, but stays fenced"),
-                (Some(written), None) => self
-                    .stalled_client(running, written)
-                    .or_else(|| self.stalled_transaction(running).filter(|_| !has_rivals))?,
+                (Some(_), None) => stalled_client(self, &[])?,
                 (None, _) => "no controller stays active".to_owned(),
             };
             // A broker has to find the controller, and after a restart to wait for the end of its last session.
@@ -77,7 +80,7 @@ impl Runner {
             let of_clients = healed_at + 2 * PROGRESS_TIMEOUT_NS + self.allowance_ns();
             if now_ns() > of_brokers.min(of_clients) + election + detection {
                 let is_of_clients = written.is_some() && fenced.is_none();
-                return if is_of_clients && self.fail_for_invalid_batches() { None } else { Some(stalled) };
+                return if is_of_clients { self.blame_stall(stalled_client) } else { Some(stalled) };
             }
             sleep_until_ns(now_ns() + TICK_NS).await;
         }
