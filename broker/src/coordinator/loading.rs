@@ -61,8 +61,7 @@ pub(super) async fn load<S: CoordinatorShard>(
                 return Err(ShardLoadError::Unreadable);
             }
         };
-        let checked =
-            replica.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.read())).await;
+        let checked = replica.disk().blocking(DiskWork::InternalRead, move || (slice.check(), slice.read())).await;
         match checked {
             Ok((Ok(()), Ok((bytes, next_offset)))) => {
                 offset = next_offset;

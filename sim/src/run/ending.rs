@@ -4,7 +4,10 @@
 //! the cluster can spare one, and all nodes are shut down.
 
 use super::*;
-use crate::{ledger::Ledger, recording::{liveness::ClientLiveness, rejections::InvalidWriter}};
+use crate::{
+    ledger::Ledger,
+    recording::{liveness::ClientLiveness, rejections::InvalidWriter},
+};
 use client::{IsolationLevel, PartitionName};
 use collections::SortedSet;
 use metadata::{
@@ -264,7 +267,10 @@ impl Runner {
     /// Judges a missed deadline. It is the scenario's mistake if writers that must make progress keep sending only invalid
     /// batches, and `stalled` finds nothing that they do not explain. A writer that has fallen silent after a rejection
     /// is stuck, which is a bug.
-    pub(super) fn blame_stall(&mut self, stalled: impl Fn(&Self, &[InvalidWriter<'_>]) -> Option<String>) -> AbortReason {
+    pub(super) fn blame_stall(
+        &mut self,
+        stalled: impl Fn(&Self, &[InvalidWriter<'_>]) -> Option<String>,
+    ) -> AbortReason {
         let rejections = self.cluster.shared().borrow().liveness.rejections.clone().unwrap_or_default();
         let invalid = rejections.invalid_writers(now_ns().saturating_sub(PROGRESS_TIMEOUT_NS / 2));
         let invalid: Vec<_> = invalid.filter(|it| !self.has_oversized_records(it.writer)).collect();
@@ -295,7 +301,8 @@ impl Runner {
             topic.flat_map(partitions_of).map(|(tp, name, _)| (tp, name)).collect::<Vec<_>>()
         };
         let offline = self.offline_partitions();
-        let is_checked = |topic: &str| !rejects(ledger, topic, invalid) && offline.iter().all(|it| *it.name.topic != *topic);
+        let is_checked =
+            |topic: &str| !rejects(ledger, topic, invalid) && offline.iter().all(|it| *it.name.topic != *topic);
         let writers: Vec<_> = self.able(running.writers()).into_iter().filter(|(_, topic)| is_checked(topic)).collect();
         for (writer, topic) in &writers {
             if let Some((_, name)) = partitions(topic).into_iter().find(|(tp, _)| !survivors.has_written(*writer, *tp))
@@ -355,7 +362,11 @@ impl Runner {
 
     /// Describes a `transact` client, or a pipeline with new input, that has committed no new record. Transactions
     /// span topics and feed pipelines, so none is checked if one of the `invalid` writers is transactional.
-    pub(super) fn stalled_transaction(&self, running: &RunningClients, invalid: &[InvalidWriter<'_>]) -> Option<String> {
+    pub(super) fn stalled_transaction(
+        &self,
+        running: &RunningClients,
+        invalid: &[InvalidWriter<'_>],
+    ) -> Option<String> {
         let shared = self.cluster.shared();
         let shared = shared.borrow();
         let (mut writers, transactors) = (self.able(running.writers()), self.able(running.transactors()));

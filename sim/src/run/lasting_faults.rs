@@ -66,7 +66,8 @@ impl Runner {
                 all_unfenced_at = now_ns();
             }
             let stalled_client = |runner: &Self, invalid: &[InvalidWriter<'_>]| {
-                runner.stalled_client(running, written.as_ref()?, invalid)
+                runner
+                    .stalled_client(running, written.as_ref()?, invalid)
                     .or_else(|| runner.stalled_transaction(running, invalid).filter(|_| !has_rivals))
             };
             let stalled = match (&written, fenced) {
