@@ -14,7 +14,8 @@ use requests::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Responds as soon as the group state that it read is committed. While the coordinator is loading, no session expires,
-/// so the heartbeat succeeds (`GroupCoordinatorService.heartbeat`).
+/// so the heartbeat succeeds (`GroupCoordinatorService.heartbeat`). On a stalled disk the sessions keep running and
+/// none is renewed, so it fails like a write that times out (`CoordinatorOperationExceptionHelper`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: HeartbeatRequest) -> HandlerResult {
     let shard = match shard_for_nonempty(services, context, AclOperation::Read, request.group_id.as_str()) {
         Ok(shard) => shard,
@@ -27,9 +28,11 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
         let result = groups.heartbeat(&group, &member, instance.as_ref(), generation, clock);
         (result, Default::default())
     });
+    let is_loading = pending.is_err() && shard.is_loading();
     let (services, context) = (services.clone(), context.clone());
     HandlerResult::Waiting(Box::pin(async move {
         let error = match committed(&services, pending).await {
+            Err(ErrorCode::CoordinatorLoadInProgress) if !is_loading => ErrorCode::CoordinatorNotAvailable,
             Ok(Ok(())) | Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
             Ok(Err(error)) | Err(error) => error,
         };

@@ -22,6 +22,11 @@ impl<S: CoordinatorShard> Shard<S> {
         }
     }
 
+    /// Returns whether the shard is known to be loading. A stalled disk causes `COORDINATOR_LOAD_IN_PROGRESS` too.
+    pub fn is_loading(&self) -> bool {
+        self.lock().is_ok_and(|state| matches!(*state, ShardState::Loading | ShardState::Failed))
+    }
+
     /// Takes the lock unless its holder may be blocked on the disk. Starts a reload if the shard has missed an update.
     fn lock_unless_blocked(&self) -> Option<LockGuard<'_, ShardState<S>>> {
         let is_blocked = || {
