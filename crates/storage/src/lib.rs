@@ -51,7 +51,7 @@
 //! - A `.timeindex` that is cut off between two entries, if the segment ends with timestamps no larger than the last
 //!   remaining entry's. Retention may then delete the segment early.
 //! - A wrong end offset of a `.swap` segment that Kafka wrote, if Kafka had begun to delete the old segments.
-//! - The producer fields of a header, when the producer state is replayed from batches that recovery did not scan.
+//! - In a replay of the producer state, a header's timestamp, or a base offset that moves without overlapping a batch.
 
 mod batch_reader;
 mod durability;

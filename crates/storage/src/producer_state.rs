@@ -321,6 +321,14 @@ impl ProducerState {
         self.producers.get(&producer_id)
     }
 
+    /// Returns whether a batch has no producer, or the next sequence number in its producer's epoch and transaction.
+    pub(crate) fn is_continued_by(&self, header: &BatchHeader) -> bool {
+        self.get(header.producer_id).map_or(header.producer_id.0 == -1, |entry| {
+            (entry.producer_epoch, entry.last_sequence().plus(1), entry.transaction_first_offset.is_some())
+                == (header.producer_epoch, header.base_sequence, header.is_transactional())
+        })
+    }
+
     /// Iterates over all producers, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
         self.producers.iter().map(|(id, entry)| (*id, entry))

@@ -91,14 +91,20 @@ fn replay_intact(
     let from = producers.end_offset().max(segment.base_offset);
     let Some(start) = segment.find(from)? else { return Ok(()) };
     let mut headers = segment.headers(start.position, segment.size);
-    while let Some((header, position)) = headers.next()? {
+    let mut next = headers.next()?;
+    while let Some((header, position)) = next {
+        next = headers.next()?;
+        let end = next.map_or(segment.end_offset, |(next, _)| next.base_offset);
+        if header.next_offset() > end {
+            return Err(corrupt(segment.stem(), position, "the batch overlaps the next one"));
+        }
         if runtime::mutated!("producer-state-not-rebuilt", header.base_offset < from, true) {
             continue;
         }
         let mut marker = None;
-        if header.is_control() {
+        // Only a header that its neighbours confirm needs no CRC. Reading all records would hold the log's lock too long.
+        if header.is_control() || header.next_offset() < end || !producers.is_continued_by(&header) {
             let batch = segment.read(&BatchSpan::new(&header, position))?;
-            // One bit distinguishes ABORT from COMMIT.
             check_crc(&header, &batch).map_err(|error| corrupt(segment.stem(), position, error))?;
             marker = EndTransactionMarker::from_batch(&batch);
         }

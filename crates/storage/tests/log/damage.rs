@@ -497,8 +497,10 @@ fn misdirected_write_skips_no_offset() {
 #[test]
 fn truncation_of_damaged_log_removes_exactly_the_later_batches() {
     with_logs(3, |original| async move {
-        // The base offset, the length, the last offset delta in both directions, and a record.
-        let flips = (3..9).flat_map(|batch| [6 * 8, 10 * 8, 25 * 8, 26 * 8, 80 * 8].map(|bit| (batch, bit)));
+        // The base offset, the length, the transactional flag, the last offset delta in both directions, the producer's id,
+        // epoch and sequence number, and a record.
+        let bits = [6 * 8, 10 * 8, 22 * 8 + 4, 25 * 8, 26 * 8, 43 * 8 + 7, 50 * 8, 52 * 8, 56 * 8 + 1, 80 * 8];
+        let flips = (3..9).flat_map(|batch| bits.map(|bit| (batch, bit)));
         for ((batch, bit), kept) in flips.flat_map(|flip| (3..9).map(move |kept| (flip, kept))) {
             for is_located in [false, true] {
                 let case =
@@ -512,11 +514,7 @@ fn truncation_of_damaged_log_removes_exactly_the_later_batches() {
                 model.batches.truncate(kept);
                 log.truncate_to(model.end()).expect("disk is healthy").await.expect("disk is healthy");
                 assert_eq!(log.log_end_offset(), model.end(), "{case}");
-                // The replay of the producer state does not look for damage.
-                assert!(
-                    log.is_read_only() || !is_located && batch < kept || log.producers() == &model.producers(),
-                    "{case}"
-                );
+                assert!(log.is_read_only() || log.producers() == &model.producers(), "{case}");
                 if is_located && batch >= kept {
                     assert_eq!(base_offsets(&log).len(), kept, "{case}");
                 }
