@@ -106,7 +106,7 @@ fn replay_intact(
         if header.is_control() || header.next_offset() < end || !producers.is_continued_by(&header) {
             let batch = segment.read(&BatchSpan::new(&header, position))?;
             check_crc(&header, &batch).map_err(|error| corrupt(segment.stem(), position, error))?;
-            marker = EndTransactionMarker::from_batch(&batch);
+            marker = header.is_control().then(|| EndTransactionMarker::from_batch(&batch)).flatten();
         }
         if let Some(aborted) = producers.apply(&header, marker) {
             on_aborted(aborted);
