@@ -21,7 +21,7 @@ impl PartitionState {
     /// Tells a replica that was just elected the leader epochs of its records, by their offsets.
     pub fn inherit(&mut self, epoch_for: impl Fn(Offset) -> Option<LeaderEpoch>) {
         // Epochs that were rebuilt from a compacted log may start above the high watermark.
-let has_skipped_epoch = self.high_watermark < self.log_end_offset
+        let has_skipped_epoch = self.high_watermark < self.log_end_offset
             && epoch_for(self.high_watermark).is_none_or(|written_in| written_in.next() < self.leader_epoch);
         let last_epoch = has_skipped_epoch.then(|| epoch_for(self.log_end_offset.plus(-1))).flatten();
         self.inherited_epoch = last_epoch.filter(|last_epoch| *last_epoch < self.leader_epoch);

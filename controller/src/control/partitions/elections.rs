@@ -1,10 +1,7 @@
 //! Pure. ElectLeaders: preferred and unclean leader elections on request (`ReplicationControlManager.electLeaders`,
 //! KIP-183, KIP-460).
 
-use super::{
-    Election, change_record, is_electable, new_change,
-    recovery::{ElectionChoice, choose_now},
-};
+use super::{Election, change_record, is_electable, new_change, recovery::choose_now};
 use crate::control::configs::ApiError;
 use crate::control::draft::MetadataDraft;
 use crate::control::recoveries::RecoveryTracker;
@@ -93,16 +90,12 @@ fn elect_one(
     let tp = TopicPartition { topic_id: topic.id, partition: index };
     change.election = election;
     if election == Election::Unclean && state.isr.is_empty() && change.config.compares_logs {
-        change.election = match choose_now(&image, (tp, state), recoveries) {
-            ElectionChoice::Leader(leader) => Election::Recovery(leader),
-            ElectionChoice::AnyReplica => election,
-            ElectionChoice::AwaitingReports => {
-                let why = format!(
-                    "The brokers have not yet reported where the logs of {name}-{partition} end: try again in a few seconds"
-                );
-                return Err((not_available, why));
-            }
-        };
+        change.election = choose_now(&image, (tp, state), recoveries).ok_or_else(|| {
+            let why = format!(
+                "The brokers have not yet reported where the logs of {name}-{partition} end: try again in a few seconds"
+            );
+            (not_available, why)
+        })?;
     }
     let record = change_record(tp, state, &change.build()).ok_or_else(|| error(not_available))?;
     draft.push(record);

@@ -60,7 +60,7 @@ pub(in crate::control) fn recover(
     }
     let (mut configs, mut disputed) = (SortedMap::new(), Vec::new());
     for tp in request.replicas.iter().map(|info| info.partition) {
-        let Some(reports) = recoveries.get(&image, tp) else { continue };
+        let Some(reports) = recoveries.get(draft.image(), tp) else { continue };
         disputed.extend(Some((tp, reports.disputed_offsets())).filter(|(_, offsets)| !offsets.is_empty()));
         let (topic, state) =
             image.topic(tp.topic_id).zip(image.partition(tp)).expect("a partition with reports exists");
@@ -75,23 +75,15 @@ pub(in crate::control) fn recover(
         let strategy = if waits_for_all { RecoveryStrategy::Balanced } else { strategy };
         if let Some(leader) = choose_leader(&image, state, reports, strategy, now) {
             runtime::reachable!("controller: unclean recovery elects the most complete replica");
-            elect(draft, tp, leader);
+            let acceptable = |replica| is_electable(&image, state, replica);
+            let mut change = ChangeBuilder::new(state, config, &acceptable);
+            change.election = Election::Recovery(leader);
+            push_change(draft, tp, state, &change.build());
         }
     }
     super::restore::bump_past_log_epochs(draft, request);
     request.replicas.iter().for_each(|info| super::damaged::hand_over(draft, request.broker_id, info));
     ReplicaLogInfoResponse { error_code: ErrorCode::None.code(), disputed }
-}
-
-/// Elects the `leader` that unclean recovery has chosen.
-#[instrumentation::mutate]
-fn elect(draft: &mut MetadataDraft<'_>, tp: TopicPartition, leader: BrokerId) {
-    let image = draft.image().clone();
-    let (topic, state) = image.topic(tp.topic_id).zip(image.partition(tp)).expect("the caller looked up the partition");
-    let acceptable = |replica| is_electable(&image, state, replica);
-    let mut change = ChangeBuilder::new(state, draft.election_config(&topic.name), &acceptable);
-    change.election = Election::Recovery(leader);
-    push_change(draft, tp, state, &change.build());
 }
 
 /// Returns the replica to elect, or `None` while the strategy requires waiting.
@@ -126,36 +118,20 @@ fn choose_leader(
     }
 }
 
-/// The choice of leader in an operator's unclean election, which does not wait for inactive brokers.
-pub(super) enum ElectionChoice {
-    /// The active replica with the most complete log.
-    Leader(BrokerId),
-    /// Any active replica, because none has a usable log.
-    AnyReplica,
-    /// Some active replicas have not reported yet.
-    AwaitingReports,
-}
-
-/// Chooses a leader among the active replicas, based on the reports received so far.
+/// Returns an operator's unclean election, which does not wait for inactive brokers: that of the most complete active
+/// replica, or of any if none has a usable log. Returns `None` until all of them have reported.
 #[instrumentation::mutate]
 pub(super) fn choose_now(
     image: &Image,
     (tp, state): (TopicPartition, &PartitionImage),
     recoveries: &RecoveryTracker,
-) -> ElectionChoice {
+) -> Option<Election> {
     let acceptable = |replica| is_electable(image, state, replica);
     if !state.replicas.iter().copied().any(acceptable) {
-        return ElectionChoice::AnyReplica;
+        return Some(Election::Unclean);
     }
-    let Some(reports) =
-        recoveries.get(image, tp).filter(|reports| !is_any_unreported(image, state, reports, acceptable))
-    else {
-        return ElectionChoice::AwaitingReports;
-    };
-    match most_complete(image, state, reports, acceptable) {
-        Some(leader) => ElectionChoice::Leader(leader),
-        None => ElectionChoice::AnyReplica,
-    }
+    let reports = recoveries.get(image, tp).filter(|reports| !is_any_unreported(image, state, reports, acceptable))?;
+    Some(most_complete(image, state, reports, acceptable).map_or(Election::Unclean, Election::Recovery))
 }
 
 /// Returns whether a replica that matches the filter has not reported, or not its disputed batches.

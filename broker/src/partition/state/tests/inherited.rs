@@ -33,9 +33,9 @@ fn record_from_before_skipped_epoch_is_committed_by_controller_or_by_own_record(
 
 #[test]
 fn record_of_unknown_epoch_counts_as_from_before_skipped_one() {
-let mut leader = elected(2, &[0, 0], 0);
-leader.state.inherit(|offset| (offset > Offset::ZERO).then_some(LeaderEpoch(0)));
-assert_eq!(leader.fetched(2, 2).trace, "-> propose 1,2\n");
+    let mut leader = elected(2, &[0, 0], 0);
+    leader.state.inherit(|offset| (offset > Offset::ZERO).then_some(LeaderEpoch(0)));
+    assert_eq!(leader.fetched(2, 2).trace, "-> propose 1,2\n");
 }
 
 #[test]
