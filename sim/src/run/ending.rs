@@ -314,15 +314,13 @@ impl Runner {
             return Some(format!("record {tag} is still waiting for its acknowledgement"));
         }
         let is_written = |topic: &str| writers.iter().any(|(_, written)| *written == topic);
-        let recreates = |load: &Workload, topic: &str| load.kind == WorkloadKind::Recreate && load.topic == topic;
-        let is_recreated = |topic: &str| self.scenario.workloads.iter().any(|load| recreates(load, topic));
         // A consumer may have read records that were then lost, and it stalls until its position is reset.
         let is_complete = |topic: &str| partitions(topic).iter().all(|(tp, _)| !ledger.has_loss(*tp));
         let readers = running.readers().into_iter().filter(|(_, topic)| is_complete(topic));
         // After a data loss, a transaction may hold back `read_committed` consumers for ever.
         let may_hang = self.scenario.has_transactions() && !ledger.guarantees_transactions();
         let readers = readers.filter(|(reader, _)| !may_hang || !ledger.client_transactions.is_read_committed(*reader));
-        let is_checked = |topic: &str| is_checked(topic) && (is_written(topic) || !is_recreated(topic));
+        let is_checked = |topic: &str| is_checked(topic) && (is_written(topic) || !self.is_recreated(topic));
         for (reader, topic) in readers.filter(|(_, topic)| is_checked(topic)) {
             let progresses = |tp: TopicPartition| {
                 let end = written.get(&tp).copied().unwrap_or(Offset::ZERO);
@@ -358,6 +356,10 @@ impl Runner {
             }
         }
         self.stalled_share_group(&is_written)
+    }
+
+    fn is_recreated(&self, topic: &str) -> bool {
+        self.scenario.workloads.iter().any(|load| load.kind == WorkloadKind::Recreate && load.topic == topic)
     }
 
     /// Describes a `transact` client, or a pipeline with new input, that has committed no new record. Transactions
