@@ -27,16 +27,18 @@ struct TransactionsEnd {
 }
 
 /// Returns whether the next step of a transaction needs a partition that accepts no writes, because its leader has
-/// the last copy of a batch and that copy is corrupt: the followers cannot get past it, the log is read-only, or its
+/// the last copy of a batch and that copy is corrupt: the followers cannot get past it, logs are read-only, or its
 /// coordinator cannot load it (`docs/repair.md`).
 fn waits_for_corrupt_leader(ledger: &Ledger, id: &str) -> bool {
     let decided = ledger.transactions.get(id).filter(|stored| stored.state.prepared().is_some());
     let partitions = decided.into_iter().flat_map(|stored| ledger.partitions_of(stored));
     partitions.chain(ledger.transaction_partition(id)).any(|tp| {
-        let is_under_min_isr = ledger.image.partition(tp).is_some_and(|it| it.isr.len() < ledger.effective_min_isr(tp));
-        let leader = ledger.image.partition(tp).and_then(|state| ledger.replica(state.leader?, tp));
-        let is_read_only = leader.is_some_and(|leader| !leader.damaged.is_empty());
-        (is_under_min_isr || is_read_only || ledger.is_coordinator_loading(tp)) && ledger.has_permanent_loss(tp)
+        let Some(state) = ledger.image.partition(tp) else { return false };
+        let is_read_only = |broker| ledger.replica(broker, tp).is_some_and(|replica| !replica.damaged.is_empty());
+        // A read-only follower rejoins the ISR as long as it has all committed offsets, but replicates nothing.
+        let writable = state.isr.iter().filter(|broker| !is_read_only(**broker)).count();
+        let cannot_commit = writable < ledger.effective_min_isr(tp) || state.leader.is_some_and(is_read_only);
+        (cannot_commit || ledger.is_coordinator_loading(tp)) && ledger.has_permanent_loss(tp)
     })
 }
 
@@ -107,6 +109,7 @@ mod tests {
         ids::Offset,
         transaction::{TRANSACTION_STATE_TOPIC, TransactionResult},
     };
+    use storage::event::LogEvent;
     use transactions::metadata::TransactionState::{CompleteAbort, Ongoing, PrepareAbort};
 
     fn ongoing() -> Fixture {
@@ -146,6 +149,27 @@ mod tests {
         assert!(!passes(PrepareAbort, true, "1"));
         assert!(!passes(PrepareAbort, false, "2"));
         assert!(!passes(Ongoing, true, "2"));
+    }
+
+    #[test]
+    fn check_does_not_count_read_only_follower_towards_min_isr() {
+        let passes = |corrupt: &[i32], min_isr: &str| {
+            let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 2_000 };
+            let (resource, name) = (ConfigResource::Topic("orders".into()), "min.insync.replicas".into());
+            let mut fixture = ongoing().inject(built).stored(PrepareAbort, producer(1, 0)).record(in_sync(&[1, 2]));
+            fixture = fixture.record(Record::Config { resource, name, value: Some(min_isr.into()) });
+            fixture.ledger.controller_properties = vec![Default::default()];
+            let (partition, from, to) = (orders(), Offset(0), Offset(1));
+            for &broker in corrupt {
+                fixture = fixture.inject(ClusterEvent::Corrupted { broker, partition, offset: from });
+            }
+            let opened = LogEvent::Opened { partition, log_start_offset: from, log_end_offset: to, truncated_bytes: 0 };
+            fixture = fixture.log(2, LogEvent::Damaged { partition, from, to }).log(2, opened);
+            fixture.inject(ClusterEvent::Healed).wait(36).data(producer(2, 0)).verdict.is_ok()
+        };
+        assert!(passes(&[1, 2, 3], "2"));
+        assert!(!passes(&[1, 2, 3], "1"));
+        assert!(!passes(&[2], "2"));
     }
 
     #[test]
