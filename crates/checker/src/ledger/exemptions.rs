@@ -40,6 +40,8 @@ pub enum Exemption {
     RefetchedRecords,
     /// A send without a result may have replaced the value that compaction removed.
     IndeterminateSend,
+    /// The final read got a value from one leader, and the next leader has removed it and its expired tombstone.
+    ReadAcrossLeaders,
     /// The group has read an earlier topic of the same name.
     RecreatedTopic,
     /// The scenario shortens `producer.id.expiration.ms`.

@@ -9,6 +9,9 @@
 //! was lost. That requires a send for this key with an indeterminate result, and a later offset whose contents no
 //! client has seen. After the final drain, only an indeterminate tombstone explains a key without records, because the
 //! drain would have read any other record. That tombstone also needs a later unseen offset.
+//!
+//! Exemption: replicas compact independently, as in Kafka. The drain may thus read a value from one leader, and go on
+//! at another that has removed both the value and its expired tombstone.
 
 use crate::event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag};
 use crate::invariants::{
@@ -38,9 +41,22 @@ struct PartitionHistory {
     displaced: SortedSet<(Offset, u32)>,
     /// The offsets of records without a key.
     unkeyed: SortedSet<Offset>,
+    /// The partition's leader at the time when the final drain read each offset.
+    drained_from: SortedMap<Offset, BrokerId>,
+    /// The records that each broker's cleaner has removed.
+    removed: SortedSet<(BrokerId, Offset)>,
 }
 
 impl PartitionHistory {
+    /// Returns whether the drain passed a tombstone at a leader that has removed both it and the value, after it had
+    /// read the value from another one.
+    fn is_compacted_by_next_leader(&self, value: Offset, tombstone: Offset) -> bool {
+        let Some((_, next)) = self.drained_from.range(tombstone..).next() else { return false };
+        self.drained_from.get(&value).is_some_and(|first| first != next)
+            && self.removed.contains(&(*next, value))
+            && self.removed.contains(&(*next, tombstone))
+    }
+
     fn has_later(&self, ledger: &Ledger, tp: TopicPartition, key: u32, offset: Offset) -> bool {
         let mut later = self.records.range(offset.plus(1)..);
         later.any(|(at, known)| known.keyed.key == key && ledger.visibility(tp, *at) == Visibility::Visible)
@@ -87,6 +103,10 @@ impl Check for CompactionKeepsLatestValue {
         match observed.event {
             AnyEvent::Client(event) => self.client_event(ledger, event, observed.at),
             AnyEvent::Log(LogEvent::Cleaned { partition, to, batches, .. }) => {
+                for (_, history) in self.partitions.iter_mut().filter(|(name, _)| name.by_id() == *partition) {
+                    let removed = batches.iter().flat_map(|batch| &batch.removed);
+                    history.removed.extend(removed.map(|offset| (observed.broker, *offset)));
+                }
                 return self.check_compaction(ledger, (observed.broker, *partition), *to, batches);
             }
             _ => {}
@@ -152,6 +172,12 @@ impl CompactionKeepsLatestValue {
             }
             ClientEvent::Polled { from, tag, offset, reader } => {
                 self.note_offset(ledger, (from, *offset), *tag, *reader == ClientEvent::DRAIN);
+                if *reader == ClientEvent::DRAIN
+                    && let Some(partition) = self.partitions.get_mut(from)
+                    && let Some(leader) = ledger.image.partition(from.by_id()).and_then(|state| state.leader)
+                {
+                    partition.drained_from.insert(*offset, leader);
+                }
             }
             ClientEvent::PolledForeign { from, offset, .. } => self.note_unkeyed(from, *offset),
             ClientEvent::SendRejected { to, tag, .. } => {
@@ -273,7 +299,11 @@ impl CompactionKeepsLatestValue {
             if !known.keyed.is_tombstone {
                 return Err(format!("{name}: offset {last}, the latest value of key {key}, is missing"));
             }
-            if let Some((stale, _)) = earlier.iter().find(|(_, known)| known.is_read && !known.keyed.is_tombstone) {
+            let is_excused = |value: Offset| {
+                partition.is_compacted_by_next_leader(value, *last) && ledger.exempt(Exemption::ReadAcrossLeaders)
+            };
+            let mut values = earlier.iter().filter(|(_, known)| known.is_read && !known.keyed.is_tombstone);
+            if let Some((stale, _)) = values.find(|(at, _)| !is_excused(*at)) {
                 return Err(format!("{name}: key {key} was deleted at {last}, but its value at {stale} reappeared"));
             }
         }
@@ -292,7 +322,7 @@ pub(crate) fn delete_retention_ms(ledger: &Ledger, topic: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, named_partition, orders, producer, tag};
+    use crate::invariants::fixture::{Fixture, elected, in_sync, named_partition, orders, producer, tag};
     use protocol::transaction::TransactionResult;
 
     /// Sends records of one key, given as operation number and tombstone flag. Each is acknowledged at the offset of
@@ -408,6 +438,23 @@ mod tests {
         let deleted = || fixture(&[(1, false), (2, true)]);
         assert!(compact(deleted().wait(21), 5, &[0, 1]).is_ok());
         assert!(compact(deleted().wait(19), 5, &[0, 1]).is_err());
+    }
+
+    #[test]
+    fn check_allows_deleted_value_only_when_next_leader_has_removed_it_and_its_tombstone() {
+        // The drain reads the value from `first`, and passes the tombstone at broker 1.
+        let drain = |first: i32, removed: &[i64]| {
+            let removed = removed.iter().copied().map(Offset).collect();
+            let batches = vec![CleanedBatch { base_offset: Offset(0), last_offset: Offset(0), crc: None, removed }];
+            let cleaned = LogEvent::Cleaned { partition: orders(), from: Offset(0), to: Offset(5), batches };
+            let fixture = fixture(&[(1, false), (2, true)]).wait(21).log(1, cleaned);
+            let fixture = fixture.record(elected(first, None)).polled(1, 0, ClientEvent::DRAIN);
+            let fixture = fixture.record(in_sync(&[1, 2, 3])).record(elected(1, None));
+            fixture.polled(9, 2, ClientEvent::DRAIN).end(&RunEnd { drained: true, ..RunEnd::default() })
+        };
+        assert_eq!(drain(2, &[0, 1]), Ok(()));
+        assert!(drain(1, &[0, 1]).is_err());
+        assert!(drain(2, &[0]).is_err() && drain(2, &[1]).is_err());
     }
 
     #[test]
