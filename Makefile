@@ -132,7 +132,7 @@ check-alerts: ## Check the Prometheus alerting rules and run their tests; needs 
 	promtool test rules packaging/prometheus/alerts.test.yml
 
 check-workflows: ## Check the workflows and the scripts of a release; needs actionlint and shellcheck
-	actionlint .github/workflows/*.yml crates/sim-cli/src/commands/init/workflow.yml
+	actionlint .github/workflows/*.yml sim/commands/src/commands/init/workflow.yml
 	shellcheck $(addprefix packaging/,archive check install packages strip version) testkit/build testkit/node/bin/gregor
 
 deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny

@@ -2,7 +2,7 @@
 //!
 //! The broker stops when its last log directory fails. A failed fsync is never retried: a retry could succeed although
 //! the kernel dropped the dirty pages. A panic under a lock or in a background task also ends the process
-//! (`crates/runtime/src/fatal.rs`).
+//! (`base/runtime/src/fatal.rs`).
 
 use protocol::{error_code::ErrorCode, ids::BrokerId, internal::MetadataPosition};
 use security::SecurityConfigError;

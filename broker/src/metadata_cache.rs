@@ -5,7 +5,7 @@
 //!
 //! A fetch is a long poll to any controller for the records after the image's offset. If the controllers do not have
 //! the image's offset and term id, they were restored from a backup, and the broker must restart
-//! (`crates/metadata/src/image/history.rs`).
+//! (`base/metadata/src/image/history.rs`).
 
 mod selector;
 

@@ -3,7 +3,7 @@
 //! Values that can be computed when metrics are scraped are not counted here: see `report`. Requests and connections
 //! are counted in [`requests::metrics`].
 //!
-//! `crates/cli/src/http.rs` serves them all. Metrics are independent of the events in `event`, which have no
+//! `tools/cli/src/http.rs` serves them all. Metrics are independent of the events in `event`, which have no
 //! subscribers in a server.
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! The broker's side of the socket server in `crates/requests/src/server.rs`: its listeners, and the rules for its
+//! The broker's side of the socket server in `base/socket-server/src/server.rs`: its listeners, and the rules for its
 //! requests.
 //!
 //! Every listener serves clients, other brokers and the controllers' probes, and `proof` separates them. Started by

@@ -1,4 +1,4 @@
-//! The controller's side of the socket server in `crates/requests/src/server.rs`.
+//! The controller's side of the socket server in `base/socket-server/src/server.rs`.
 //!
 //! `server/handlers.rs` dispatches requests. `server/decisions.rs` processes metadata changes and responds after they
 //! commit.

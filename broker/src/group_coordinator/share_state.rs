@@ -1,5 +1,5 @@
 //! Carries the changes of a share group's state to the share coordinators: initializations, resets and deletions.
-//! `crates/groups/src/share/partitions.rs` has the rules.
+//! `broker/groups/src/share/partitions.rs` has the rules.
 //!
 //! One task serves the changes of one state epoch. It starts when they are appended or loaded, does not depend on the
 //! request that caused them, and retries until they are confirmed or replaced, or the leader epoch ends.

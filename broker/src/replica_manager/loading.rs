@@ -4,7 +4,7 @@
 //! crash during loading would look like a clean shutdown at the next start (KAFKA-10471).
 //!
 //! After a clean shutdown, the broker lists the logs that failed to open or are missing records when it registers
-//! (`CleanShutdownProof`). The controller removes those replicas from the ISR and the ELR. `crates/storage/src/recovery.rs`
+//! (`CleanShutdownProof`). The controller removes those replicas from the ISR and the ELR. `broker/storage/src/recovery.rs`
 //! recovers each log.
 //!
 //! A partition can have logs in two log directories, after a crash during a move or after a run without one of the

@@ -2,8 +2,8 @@
 //! its own partitions.
 //!
 //! The runtime blocks only the task that made the call. That task may hold the lock of a replica or a coordinator's
-//! shard. The replica is then *busy*, and after a second *stalled* (`crates/runtime/src/disk/lock.rs`). All replicas of
-//! a disk are stalled if it answers nothing (`crates/runtime/src/disk/health.rs`).
+//! shard. The replica is then *busy*, and after a second *stalled* (`base/runtime/src/disk/lock.rs`). All replicas of
+//! a disk are stalled if it answers nothing (`base/runtime/src/disk/health.rs`).
 //!
 //! - A busy replica causes no error. Appends queue, and take turns with all other work. Fetch and the replica fetchers
 //!   go on with their other partitions.

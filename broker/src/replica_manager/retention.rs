@@ -4,13 +4,13 @@
 //! Each [`crate::partition`] has its log decide which segments have expired. The producer state is durable before the new
 //! log start offset, and both before any file is deleted.
 //!
-//! - `crates/storage/src/retention.rs` selects the segments by `retention.ms` and `retention.bytes`.
+//! - `broker/storage/src/retention.rs` selects the segments by `retention.ms` and `retention.bytes`.
 //! - `broker/src/expiry.rs` supplies the time, and ignores a wall clock that has just jumped forward.
 //! - `broker/src/partition/deletion.rs` advances the log start offset, also for DeleteRecords.
 //! - `broker/src/replica_manager/checkpoints.rs` runs the periodic check and checkpoints that offset.
-//! - `crates/storage/src/log/deletion.rs` deletes the segments.
+//! - `broker/storage/src/log/deletion.rs` deletes the segments.
 //!
-//! For the retention of committed offsets, see `crates/groups/src/offsets.rs`.
+//! For the retention of committed offsets, see `broker/groups/src/offsets.rs`.
 
 use super::ReplicaManager;
 use crate::partition::Partition;

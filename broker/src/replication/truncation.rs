@@ -8,10 +8,10 @@
 //! diverging epoch and its end offset instead of records. The follower truncates and fetches again, until the logs
 //! match.
 //!
-//! - `crates/storage/src/leader_epochs.rs` finds the end offset of an epoch.
+//! - `broker/storage/src/leader_epochs.rs` finds the end offset of an epoch.
 //! - `broker/src/replication/fetcher.rs` receives the response, and `broker/src/partition/replicating.rs` applies it.
 //! - `broker/src/partition/quarantine.rs` first copies records that may have been acknowledged.
-//! - `crates/storage/src/log/truncation.rs` truncates the files.
+//! - `broker/storage/src/log/truncation.rs` truncates the files.
 
 use crate::partition::state::{EpochEnd, Truncation};
 use protocol::ids::Offset;

@@ -3,7 +3,7 @@
 //! A client API without a request in this file gets a generated one, which must fail with one of [`DENIALS`]. Only an
 //! API that needs no permission, or that filters a list instead of failing, must be added by hand.
 
-#[path = "../../../crates/protocol/tests/golden/generated.rs"]
+#[path = "../../../base/protocol/tests/golden/generated.rs"]
 pub mod generated;
 
 use crate::{

@@ -3,7 +3,7 @@
 //! The requests are generated from the schemas, and their responses are not read. The APIs run in the order of their
 //! keys against one node, so the groups, ACLs and users that one creates are the large answers of the next.
 
-#[path = "../../../crates/protocol/examples/worst_requests/generator.rs"]
+#[path = "../../../base/protocol/examples/worst_requests/generator.rs"]
 mod generator;
 
 use crate::{

@@ -170,7 +170,7 @@ fn selection(names: &[String]) -> Result<Vec<&'static AutoMutant>, BatchError> {
     let matches = |mutant: &AutoMutant, name: &String| mutant.id == name || mutant.file.starts_with(name);
     let mut mutants = auto::all();
     if let Some(name) = names.iter().find(|name| !mutants.iter().any(|mutant| matches(mutant, name))) {
-        let message = format!("no automatic mutant matches '{name}': give an ID, or a path such as crates/groups/src");
+        let message = format!("no automatic mutant matches '{name}': give an ID, or a path such as broker/groups/src");
         return Err(BatchError::Usage(message));
     }
     mutants.retain(|mutant| names.is_empty() || names.iter().any(|name| matches(mutant, name)));
@@ -224,8 +224,8 @@ mod tests {
 
     #[test]
     fn selection_takes_ids_and_path_prefixes_and_rejects_other_names() {
-        let groups = selection(&["crates/groups/src".into()]).unwrap();
-        assert!(!groups.is_empty() && groups.iter().all(|mutant| mutant.file.starts_with("crates/groups/src/")));
+        let groups = selection(&["broker/groups/src".into()]).unwrap();
+        assert!(!groups.is_empty() && groups.iter().all(|mutant| mutant.file.starts_with("broker/groups/src/")));
         assert_eq!(selection(&[groups[0].id.into()]).unwrap().len(), 1);
         let error = selection(&["ack-after-stepdown".into()]).unwrap_err().to_string();
         assert!(error.starts_with("no automatic mutant matches 'ack-after-stepdown'"), "{error}");

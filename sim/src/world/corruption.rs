@@ -289,7 +289,7 @@ pub(super) fn corrupted_offsets(segment: &[u8], corrupted: &[u8], position: u64)
 }
 
 /// Returns the base offsets of the batches that a corrupted copy of a segment has changed, or hides behind a changed length
-/// or magic. Only an index, which may be lost, then leads to them (`crates/storage/src/scanner.rs`).
+/// or magic. Only an index, which may be lost, then leads to them (`broker/storage/src/scanner.rs`).
 fn changed_offsets(segment: &[u8], corrupted: &[u8]) -> impl Iterator<Item = Offset> {
     let (mut at, mut is_hidden) = (0, false);
     let of_batch = move |(header, _): (BatchHeader, _)| {

@@ -106,7 +106,7 @@ fn flip(id: i32, disk: &SimDisk, file: &StoredFile, (position, bit): (u64, u8)) 
 }
 
 /// Returns whether a flip changes a batch's leader epoch to one between those of its neighbours, which no broker can
-/// detect (`crates/storage/src/lib.rs`). The batch after the segment has at most the leader epoch `highest`.
+/// detect (`broker/storage/src/lib.rs`). The batch after the segment has at most the leader epoch `highest`.
 fn keeps_epochs_in_order(segment: &[u8], (position, bit): (u64, u8), highest: LeaderEpoch) -> bool {
     let epochs_of = |bytes: &[u8]| -> Vec<LeaderEpoch> {
         let stored = batches(bytes).map_while(Result::ok).map(|(header, _)| header.leader_epoch);

@@ -2,7 +2,7 @@
 //! also decoded as a response.
 #![no_main]
 
-#[path = "../../../crates/protocol/tests/golden/dispatch.rs"]
+#[path = "../../../base/protocol/tests/golden/dispatch.rs"]
 mod dispatch;
 
 use bytes::BytesMut;

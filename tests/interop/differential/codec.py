@@ -14,7 +14,7 @@ from uuid import UUID
 
 import kafka.errors
 
-DEFINITIONS = Path(__file__).resolve().parents[3] / "crates/protocol/messages"
+DEFINITIONS = Path(__file__).resolve().parents[3] / "base/protocol/messages"
 NUMBERS = {"bool": ">?", "int8": ">b", "int16": ">h", "uint16": ">H", "int32": ">i", "int64": ">q", "float64": ">d"}
 NO_UUID = UUID(int=0)
 #: The error codes that kafka-python lacks, or knows by an earlier name.

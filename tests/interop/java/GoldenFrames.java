@@ -17,7 +17,7 @@ import org.apache.kafka.common.protocol.types.Type;
 import org.apache.kafka.common.requests.RequestHeader;
 
 /**
- * Prints golden frames from Kafka's schemas, as lines of crates/protocol/tests/golden/frames/kafka-java.hex. Each API version
+ * Prints golden frames from Kafka's schemas, as lines of base/protocol/tests/golden/frames/kafka-java.hex. Each API version
  * gets a request and a response in two variants: 1 sets every field, and 2 is minimal.
  *
  * <p>Usage: GoldenFrames KEY:FIRST:LAST.., for example `GoldenFrames 11:0:9 >> kafka-java.hex`.

@@ -13,13 +13,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-#[path = "../../../../crates/protocol/tests/fuzz/enemy.rs"]
+#[path = "../../../../base/protocol/tests/fuzz/enemy.rs"]
 mod enemy;
 #[allow(dead_code, reason = "shared with the parser tests")]
-#[path = "../../../../crates/protocol/tests/golden/files.rs"]
+#[path = "../../../../base/protocol/tests/golden/files.rs"]
 mod files;
 #[allow(dead_code, reason = "shared with the parser tests")]
-#[path = "../../../../crates/protocol/tests/fuzz/mutation.rs"]
+#[path = "../../../../base/protocol/tests/fuzz/mutation.rs"]
 mod mutation;
 
 const ATTACKERS: u64 = 8;

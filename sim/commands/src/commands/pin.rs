@@ -1,0 +1,107 @@
+//! `gregor sim pin`: saves a run as a scenario file, which `gregor sim run` then repeats.
+
+use super::{EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, cli_error, parallel, replay::RunLocator, results, runner};
+use cli::output::CliError;
+use runtime::task::block_on_real;
+use sim::{
+    batch::{folder, runner::ScenarioRunner, saving},
+    run::FailureKind,
+    search::{
+        driver::{self, JobPlan},
+        repin,
+        token::SimJob,
+    },
+};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+/// The directory of a user's scenarios.
+const SCENARIOS: &str = "scenarios";
+/// The directory of the regression scenarios in gregor's source tree.
+const REGRESSIONS: &str = "scenarios/regressions";
+
+/// The arguments of `gregor sim pin`.
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  gregor sim pin gregor-runs/orders-sweep-7 --name slow-failover\n  gregor sim pin \
+                        shrunk.toml --name late-joiner --dir tests/scenarios"
+)]
+pub struct PinArgs {
+    #[command(flatten)]
+    run: RunLocator,
+    /// Name of the new scenario file
+    #[arg(long, value_parser = file_stem)]
+    name: String,
+    /// Directory of the new file (default: scenarios, or scenarios/regressions in gregor's source tree)
+    #[arg(long)]
+    dir: Option<PathBuf>,
+    /// Replace the file if it exists
+    #[arg(long)]
+    force: bool,
+}
+
+fn file_stem(text: &str) -> Result<String, String> {
+    let stem = text.strip_suffix(".toml").unwrap_or(text);
+    let is_valid = !stem.is_empty() && !stem.starts_with('.') && !stem.contains('/');
+    is_valid
+        .then(|| stem.to_owned())
+        .ok_or_else(|| "write a name such as slow-failover; --dir sets the directory".into())
+}
+
+impl PinArgs {
+    /// Repeats the run, saves its scenario, and says whether that passes. A run with a mutant must catch it.
+    pub fn run(self) -> Result<ExitCode, CliError> {
+        let is_builtin =
+            self.dir.is_none() && Path::new(REGRESSIONS).is_dir() && Path::new("sim/program/build.rs").is_file();
+        let parent = self.dir.unwrap_or_else(|| if is_builtin { REGRESSIONS } else { SCENARIOS }.into());
+        let path = parent.join(format!("{}.toml", self.name));
+        if path.exists() && !self.force {
+            let message = format!("{} exists: write another --name, or --force to replace it", path.display());
+            return Err(CliError::usage(message));
+        }
+        let run = self.run.locate()?;
+        let mut jobs = vec![SimJob { mutant: None, ..run.job.clone() }, run.job.clone()];
+        jobs.dedup();
+        let mut ran = runner::execute("pin", JobPlan::new(jobs, parallel(None)))?;
+        ran.sort_by_key(|done| done.job.mutant.is_some());
+        if let Some(failure) = ran.iter().find_map(|done| driver::process_failure(&done.outcome)) {
+            let message = format!("not saved: the run did not finish: {}", failure.what);
+            return Err(CliError { message, code: EXIT_INTERNAL_ERROR });
+        }
+        if service::jobs::is_unusable(&ran[0].outcome) {
+            return Err(CliError::usage(format!("not saved. {}", ran[0].outcome.verdict())));
+        }
+        if ran.get(1).is_some_and(|mutated| repin::catching_failure(&mutated.outcome).is_none()) {
+            let message = "not saved: the scenario does not catch the mutant".into();
+            return Err(CliError { message, code: EXIT_NOT_REPRODUCED });
+        }
+        let mut outcome = ran.swap_remove(0).outcome;
+        let mut scenario = folder::with_run(run.variant.scenario.clone(), &run.job);
+        if outcome.failure.as_ref().is_some_and(|failure| failure.kind != FailureKind::Scenario) {
+            scenario = saving::allowing_a_fix(scenario);
+        }
+        let saved = block_on_real(run.save(&scenario, &path, &format!("# Pinned from {}.\n", run.describe())))?;
+        println!("saved {}", path.display());
+        saved.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        if saved.has_changed {
+            let runner = ScenarioRunner { parallel: 1, mutant: None };
+            outcome = block_on_real(runner.run(&[saved.scenario], &|_| {})).map_err(cli_error)?.remove(0);
+        }
+        let command = format!("`gregor sim run {}`", results::quoted(&parent.to_string_lossy()));
+        let prospect = match (&outcome.failure, &run.job.mutant) {
+            (Some(_), _) => format!("{} {command} fails in CI until that is fixed.", outcome.verdict()),
+            (None, Some(mutant)) => format!("It passes. {command} fails in CI if it fails or stops catching {mutant}."),
+            (None, None) => format!("It passes. {command} fails in CI if that changes."),
+        };
+        print!("{}", results::wrap(&prospect, ""));
+        if is_builtin {
+            println!("Run `make bless` to build it into gregor and to record its event log.");
+        }
+        if is_builtin && scenario.pins.is_empty() {
+            println!("It pins no mutant, so no check will notice if it stops exercising the bug.");
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
