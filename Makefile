@@ -13,7 +13,7 @@ SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
 # Every development target selects the same packages and features, so that all of them share one build.
 DEVELOPMENT = --workspace
 # This package depends on all others, so selecting it as well gives any package the features of that build.
-SAME_FEATURES = -p gregor-simulator
+SAME_FEATURES = -p gregor-sim-program
 # The benchmark program is a workspace of its own.
 BENCH_MANIFEST = --manifest-path tests/bench/Cargo.toml
 BENCH_BUILD = $(BENCH_MANIFEST) --target-dir target/bench --locked
@@ -41,7 +41,7 @@ server: $(if $(OPTIMISED),release)
 	$(if $(OPTIMISED),,$(CARGO) build $(DEVELOPMENT) --bin gregor)
 
 simulator: ## Build the optimised simulator, at target/gregor-sim
-	$(CARGO) build --profile simulator -p gregor-simulator
+	$(CARGO) build --profile simulator -p gregor-sim-program
 	packaging/strip target/simulator/gregor-sim target/gregor-sim
 
 release: ## Build the optimised server, without the simulator, and strip it to target/gregor

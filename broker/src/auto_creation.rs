@@ -17,11 +17,11 @@ use protocol::{
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
     transaction::TRANSACTION_STATE_TOPIC,
 };
-use requests::context::RequestContext;
 use runtime::{
     sync::{Lock, LockRank},
     time::{self, Instant},
 };
+use socket_server::context::RequestContext;
 use std::{sync::Arc, time::Duration};
 
 /// The CreateTopics version sent to the controller.

@@ -13,8 +13,8 @@ use protocol::{
     internal::quorum_id,
     messages::{DescribeClusterRequest, DescribeClusterResponse},
 };
-use requests::address::{host_and_port, is_loopback};
 use runtime::{sync::watch, time};
+use socket_server::address::{host_and_port, is_loopback};
 use std::sync::{
     OnceLock,
     atomic::{AtomicBool, AtomicU64, Ordering},

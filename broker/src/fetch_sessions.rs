@@ -16,7 +16,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MonotonicMillis, Offset, PartitionIndex, TopicId},
 };
-use requests::authorizer::Principal;
+use socket_server::authorizer::Principal;
 use std::{cmp::Reverse, sync::Arc};
 
 /// The session epoch of a request that creates a session (`FetchMetadata.INITIAL_EPOCH`).

@@ -9,8 +9,8 @@ use protocol::{
     internal::{deny_super_user, envelope_offset, envelope_throttle_time, require_acls},
     messages::{EnvelopeRequest, Request},
 };
-use requests::context::RequestContext;
 use runtime::time::Instant;
+use socket_server::context::RequestContext;
 use std::{net::IpAddr, time::Duration};
 
 /// Sends `request` to the controller in the given API version, on behalf of a client or else of this broker. Returns

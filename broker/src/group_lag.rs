@@ -9,12 +9,12 @@ mod measuring;
 use crate::{Broker, report::PARTITION_SERIES_MAX};
 use groups::ids::{GroupId, TopicName};
 use protocol::ids::{Offset, TopicPartition};
-use requests::exposition::MetricWriter;
 use runtime::{
     sync::AsyncMutex,
     task,
     time::{self, Instant},
 };
+use socket_server::exposition::MetricWriter;
 use std::{fmt, sync::Arc, time::Duration};
 
 /// For how long after its end a measurement serves further scrapes.

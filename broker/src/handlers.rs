@@ -108,14 +108,14 @@ use ::metadata::image::Image;
 use collections::SortedSet;
 use producer_ids::ProducerIdManager;
 use protocol::frame::{FrameError, RequestHead, decode_body};
-use requests::{
+use runtime::sync::{Lock, LockRank};
+use socket_server::{
     authorizer::Authorizer,
     context::{self, HandlerResult, RequestContext},
     metrics::ServerMetrics,
     node_security::NodeSecurity,
     quotas::QuotaManager,
 };
-use runtime::sync::{Lock, LockRank};
 use std::sync::Arc;
 use tracing::Instrument;
 use view::ClusterView;

@@ -36,7 +36,7 @@ mod server;
 mod share_partitions;
 mod topic_configs;
 
-pub use broker_event as event;
+pub use broker_events as event;
 pub use config::{BrokerConfig, ListenerConfig, ServerConfig};
 pub use failure::{BrokerFailure, METADATA_CHECKPOINT};
 pub use group_lag::GroupLag;
@@ -56,12 +56,6 @@ use replica_manager::{LoadedReplicas, ReplicaManager, ReplicaManagerConfig};
 use replication::{
     assignments, fetcher::FetcherConfig, fetchers::FetcherManager, isr_updates::AlterPartitionManager, log_info,
 };
-use requests::{
-    exposition::MetricWriter,
-    metrics::ServerMetrics,
-    node_security::NodeSecurity,
-    server::{ListenerRole, SocketServer},
-};
 use runtime::{
     disk::Disk,
     rand,
@@ -71,6 +65,12 @@ use runtime::{
 };
 use security::{ClientSecurity, ListenerPeers, ListenerSecurity, SecurityConfigError};
 use server::BoundListener;
+use socket_server::{
+    exposition::MetricWriter,
+    metrics::ServerMetrics,
+    node_security::NodeSecurity,
+    server::{ListenerRole, SocketServer},
+};
 use std::{fmt, io, sync::Arc, time::Duration};
 
 /// How long a controlled shutdown waits for the controller to move leaderships before the broker stops anyway.

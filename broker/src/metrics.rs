@@ -1,7 +1,7 @@
 //! Broker metrics: lock-free counters, each updated with one relaxed atomic addition.
 //!
 //! Values that can be computed when metrics are scraped are not counted here: see `report`. Requests and connections
-//! are counted in [`requests::metrics`].
+//! are counted in [`socket_server::metrics`].
 //!
 //! `tools/cli/src/http.rs` serves them all. Metrics are independent of the events in `event`, which have no
 //! subscribers in a server.

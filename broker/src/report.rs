@@ -12,7 +12,7 @@ use collections::SortedMap;
 use metadata::config::ElectionConfig;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::BrokerId;
-use requests::exposition::{MetricWriter, NO_LABELS};
+use socket_server::exposition::{MetricWriter, NO_LABELS};
 use std::cell::LazyCell;
 use std::fmt;
 use std::sync::Arc;

@@ -20,7 +20,9 @@ use protocol::{
     frame::{FrameError, RequestHead},
     messages::{ApiVersionsRequest, ApiVersionsResponse},
 };
-use requests::{
+use runtime::{net::Listener, sync::watch};
+use security::ListenerSecurity;
+use socket_server::{
     context::{ConnectionInfo, HandlerResult, RequestContext},
     quotas::QuotaManager,
     server::{
@@ -28,8 +30,6 @@ use requests::{
         SocketServer,
     },
 };
-use runtime::{net::Listener, sync::watch};
-use security::ListenerSecurity;
 use std::{fmt, io, sync::Arc, time::Duration};
 
 /// The deadline of a request, regardless of the client's timeout.

@@ -44,12 +44,12 @@ use protocol::{
     error_code::ErrorCode,
     ids::{LeaderEpoch, TopicPartition},
 };
-use requests::context::ConnectionInfo;
 use runtime::{
     sync::{Lock, LockRank, Semaphore, Shutdown, ShutdownTrigger, shutdown},
     task,
 };
 use shares::sessions::{ConnectionId, INITIAL_EPOCH, SessionUpdate, ShareSessionCache, ShareSessionKey};
+use socket_server::context::ConnectionInfo;
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},

@@ -21,7 +21,7 @@ pub use metadata::event;
 pub use raft::{
     DynamicQuorumConfig, IDENTITY_FILE, Leadership, LogOpenError, MemberEndpoint, QuorumOptions, RaftStartError,
 };
-pub use requests::address;
+pub use socket_server::address;
 
 use control::{ControllerState, ControllerStateConfig};
 use futures_util::future::BoxFuture;
@@ -31,12 +31,6 @@ use protocol::{
     security::{ClusterSecret, SecurityProtocol},
 };
 use raft::{QuorumConfig, Raft};
-use requests::{
-    authorizer::{Authorizer, Principal},
-    metrics::ServerMetrics,
-    node_security::NodeSecurity,
-    quotas::QuotaManager,
-};
 use runtime::{
     disk::{DirectoryLock, Disk},
     net::Listener,
@@ -45,6 +39,12 @@ use runtime::{
 };
 use security::{ListenerPeers, ListenerSecurity, SecurityConfigError};
 use server::{ActiveController, BrokerProber, ControllerApis, ControllerHandle};
+use socket_server::{
+    authorizer::{Authorizer, Principal},
+    metrics::ServerMetrics,
+    node_security::NodeSecurity,
+    quotas::QuotaManager,
+};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use thiserror::Error;
 

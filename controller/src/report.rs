@@ -1,8 +1,8 @@
 //! What a controller reports to operators: its readiness and its metrics.
 
 use crate::Controller;
-use requests::{exposition::MetricWriter, metrics::ServerMetrics, node_security::NodeSecurity};
 use runtime::disk::Disk;
+use socket_server::{exposition::MetricWriter, metrics::ServerMetrics, node_security::NodeSecurity};
 use std::fmt;
 
 impl Controller {

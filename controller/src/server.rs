@@ -26,13 +26,13 @@ use protocol::{
     frame::{FrameError, RequestHead},
     messages::{ApiVersionsRequest, ApiVersionsResponse},
 };
-use requests::{
+use runtime::{net::Listener, sync::Shutdown, time};
+use security::ListenerSecurity;
+use socket_server::{
     context::{ConnectionInfo, HandlerResult, RequestContext},
     quotas::QuotaManager,
     server::{ListenerRole, RequestHandler, ServerLimits, ServerListener, ServerOptions, SocketServer},
 };
-use runtime::{net::Listener, sync::Shutdown, time};
-use security::ListenerSecurity;
 use std::{
     sync::{
         Arc, Once,

@@ -20,10 +20,10 @@ use scenario::{Bounds, Scenario, TopicSpec};
 use serde_json::{Value, json};
 
 const PAGE: &str = include_str!("report/report.html");
-const STYLES: [&str; 2] = [timeline::STYLE, include_str!("report/report.css")];
+const STYLES: [&str; 2] = [timeline_widget::STYLE, include_str!("report/report.css")];
 /// The scripts, each of which uses only the earlier ones.
 const SCRIPTS: [&str; 4] = [
-    timeline::SCRIPT,
+    timeline_widget::SCRIPT,
     include_str!("report/records.js"),
     include_str!("report/delays.js"),
     include_str!("report/report.js"),

@@ -1,6 +1,6 @@
 //! TLS and SASL for both ends of a connection, configured with Kafka's `ssl.*` and `sasl.*` keys.
 //!
-//! This crate opens no Kafka connection: `client` and `requests` run the exchanges. Loading a configuration and
+//! This crate opens no Kafka connection: `client` and `socket-server` run the exchanges. Loading a configuration and
 //! refreshing it read files and URLs, and block. A simulated node has neither TLS nor OAUTHBEARER, so it does neither.
 
 mod certificate;

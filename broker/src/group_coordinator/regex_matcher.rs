@@ -7,11 +7,11 @@ use super::topic_regex::{self, TopicRegex};
 use collections::{SortedMap, SortedSet};
 use groups::{consumer::InvalidRegex, ids::TopicName};
 use metadata::image::Image;
-use requests::{
+use runtime::{sync::Semaphore, task};
+use socket_server::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };
-use runtime::{sync::Semaphore, task};
 use std::sync::Arc;
 
 /// The permits of the two threads.

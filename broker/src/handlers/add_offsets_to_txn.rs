@@ -11,7 +11,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse},
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 use transactions::shard::{AddMode, AddPartitions};
 

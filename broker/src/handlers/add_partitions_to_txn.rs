@@ -23,7 +23,7 @@ use protocol::{
     },
     topic_name::is_internal,
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::{sync::Arc, time::Duration};
 use transactions::{
     record::TransactionPartitions,

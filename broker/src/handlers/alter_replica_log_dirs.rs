@@ -17,7 +17,7 @@ use protocol::{
         topic_name,
     },
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Starts the moves and responds immediately. DescribeLogDirs reports their progress.

@@ -19,7 +19,7 @@ use protocol::{
         },
     },
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Responds once the share coordinators have the new offsets. With the offset -1, the partition starts again where

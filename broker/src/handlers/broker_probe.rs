@@ -9,7 +9,7 @@ use protocol::{
     ids::{BrokerEpoch, IncarnationId},
     internal::{BrokerProbeRequest, BrokerProbeResponse},
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Responds immediately, regardless of the broker's other work. A controller of another cluster gets only

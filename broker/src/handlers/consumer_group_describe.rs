@@ -17,7 +17,7 @@ use protocol::{
         topic_name,
     },
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Describes each group independently. A group that does not exist, or is not a consumer group, gets

@@ -21,8 +21,8 @@ use protocol::{
         consumer_group_heartbeat_response::{self as wire, Assignment},
     },
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::rand;
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The wire value for a rebalance timeout that has not changed since the last heartbeat.

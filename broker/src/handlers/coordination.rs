@@ -10,8 +10,8 @@ use protocol::{
     messages::{StrBytes, WireProducerId},
     transaction::ProducerIdAndEpoch,
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::time;
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Like [`shard_for`], for a group whose id must not be empty.

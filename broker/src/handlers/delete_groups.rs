@@ -9,7 +9,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId, delete_groups_response::DeletableGroupResult},
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Deletes each group independently. A group with members gets `NON_EMPTY_GROUP`, and an unknown group

@@ -19,8 +19,8 @@ use protocol::{
     },
     topic_name::is_internal,
 };
-use requests::authorizer::AclOperation;
 use runtime::time::Instant;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 use storage::Checkpoint;
 

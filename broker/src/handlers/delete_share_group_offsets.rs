@@ -16,7 +16,7 @@ use protocol::{
         delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as TopicResult,
     },
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Responds once the share coordinators have deleted the state. A topic for which the group has none gets

@@ -13,5 +13,5 @@ pub(super) fn handle(
     context: &RequestContext,
     request: DescribeAclsRequest,
 ) -> HandlerResult {
-    HandlerResult::Done(requests::describe_acls::respond(&services.authorizer, context, &request))
+    HandlerResult::Done(socket_server::describe_acls::respond(&services.authorizer, context, &request))
 }

@@ -16,7 +16,7 @@ use protocol::{
     },
     quota::{CLIENT_ID, IP, QuotaEntity, QuotaKind, QuotaValue, USER, canonical_ip},
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// `DescribeClientQuotasRequest.MATCH_TYPE_*`

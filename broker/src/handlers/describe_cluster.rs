@@ -9,7 +9,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::DescribeClusterBroker},
 };
-use requests::authorizer::{OPERATIONS_UNKNOWN, Resource};
+use socket_server::authorizer::{OPERATIONS_UNKNOWN, Resource};
 use std::sync::Arc;
 
 /// The endpoint type of brokers; a broker does not describe controllers.

@@ -5,7 +5,7 @@ use super::{
     context::{HandlerResult, RequestContext},
 };
 use protocol::messages::DescribeConfigsRequest;
-use requests::describe_configs::{DescribedNode, respond};
+use socket_server::describe_configs::{DescribedNode, respond};
 use std::sync::Arc;
 
 /// Responds immediately, from this broker's metadata.

@@ -15,7 +15,7 @@ use protocol::{
         describe_groups_response::{DescribedGroup, DescribedGroupMember},
     },
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The first version that returns an error for an unknown group (KIP-1043). Older versions report only the state

@@ -17,9 +17,9 @@ use protocol::{
         topic_name,
     },
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::disk::DiskSpace;
 use runtime::disk::DiskWork;
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The wire value for an unknown volume size (`DescribeLogDirsResponse.UNKNOWN_VOLUME_BYTES`).

@@ -16,7 +16,7 @@ use protocol::{
         describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
     },
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 use storage::producer_state::ProducerEntry;
 

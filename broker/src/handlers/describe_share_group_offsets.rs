@@ -29,8 +29,8 @@ use protocol::{
     },
     share::{SharePartitionKey, StateEpoch},
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::time::{self, Instant};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The first version that returns the lag.

@@ -25,7 +25,7 @@ use protocol::{
     topic_name,
     topic_name::is_internal,
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Responds from the cached metadata. If the cursor has a negative partition or a topic that is not requested, each

@@ -13,7 +13,7 @@ use protocol::{
         topic_name,
     },
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Needs `Describe` on each transactional id. The response omits the topics that the principal may not describe.

@@ -14,7 +14,7 @@ use protocol::{
         describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult},
     },
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The maximum number of characters of a user name that an error message quotes: it must fit a protocol string.

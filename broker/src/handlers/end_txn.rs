@@ -11,7 +11,7 @@ use protocol::{
     messages::{EndTxnRequest, EndTxnResponse},
     transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion},
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 use transactions::shard::EndTransaction;
 

@@ -38,13 +38,13 @@ use protocol::{
     ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition},
     messages::FetchRequest,
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::{
     buggify,
     disk::DiskWork,
     mutated, reachable, sometimes, task,
     time::{self, Instant},
 };
+use socket_server::authorizer::{AclOperation, Resource};
 use std::{
     sync::{Arc, atomic::AtomicBool},
     time::Duration,

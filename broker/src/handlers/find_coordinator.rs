@@ -20,7 +20,7 @@ use protocol::{
     topic_name::SHARE_STATE_TOPIC,
     transaction::TRANSACTION_STATE_TOPIC,
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::{slice::from_ref, sync::Arc};
 
 /// The first version with batched lookups.

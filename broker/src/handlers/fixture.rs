@@ -11,11 +11,11 @@ use protocol::{
     api::{self, ApiKey, Plane},
     ids::{BrokerEpoch, BrokerId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId},
 };
-use requests::{
+use runtime::time::Instant;
+use socket_server::{
     authorizer::{Authorizer, Principal},
     context::{ConnectionInfo, RequestContext},
 };
-use runtime::time::Instant;
 use std::sync::Arc;
 use uuid::Uuid;
 

@@ -10,7 +10,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{HeartbeatRequest, HeartbeatResponse},
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Responds as soon as the group state that it read is committed. While the coordinator is loading, no session expires,

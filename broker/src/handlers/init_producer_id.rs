@@ -13,7 +13,7 @@ use protocol::{
     messages::{InitProducerIdRequest, InitProducerIdResponse},
     transaction::ProducerIdAndEpoch,
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 use transactions::shard::InitProducerId;
 

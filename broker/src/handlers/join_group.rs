@@ -16,8 +16,8 @@ use protocol::{
     error_code::ErrorCode,
     messages::{JoinGroupRequest, JoinGroupResponse, StrBytes, join_group_response::JoinGroupResponseMember},
 };
-use requests::authorizer::AclOperation;
 use runtime::rand;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// The first version in which a new member must obtain a member id before it joins (KIP-394).

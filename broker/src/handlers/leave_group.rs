@@ -14,7 +14,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{LeaveGroupRequest, LeaveGroupResponse, leave_group_response::MemberResponse},
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// The first version with a list of members.

@@ -12,8 +12,8 @@ use protocol::{
         ListConfigResourcesRequest, ListConfigResourcesResponse, list_config_resources_response::ConfigResource,
     },
 };
-use requests::authorizer::{AclOperation, Resource};
-use requests::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
+use socket_server::authorizer::{AclOperation, Resource};
+use socket_server::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use std::sync::Arc;
 
 /// Returns the resource types that a version supports (`ListConfigResourcesRequest.supportedResourceTypes`).

@@ -11,7 +11,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{GroupId, ListGroupsRequest, ListGroupsResponse, list_groups_response::ListedGroup},
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Lists the groups of all loaded shards. If one is still loading, the whole request gets

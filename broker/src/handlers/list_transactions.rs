@@ -16,7 +16,7 @@ use protocol::{
         ListTransactionsRequest, ListTransactionsResponse, TransactionalId, list_transactions_response as wire,
     },
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 use transactions::metadata::{TransactionMetadata, TransactionState};
 

@@ -7,8 +7,8 @@ use metadata::{
     config::{cordon, dynamic::is_listener_store, limits},
     record::ConfigResource,
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::task;
+use socket_server::authorizer::{AclOperation, Resource};
 
 /// Returns why this broker rejects `changes` to its own configs, in which `None` deletes a key.
 /// Unless `is_incremental`, the changes replace all dynamic configs.

@@ -8,7 +8,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition},
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// A topic name or topic id from a request.

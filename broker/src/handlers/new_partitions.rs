@@ -10,8 +10,8 @@ use super::{
 };
 use metadata::image::Image;
 use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
-use requests::authorizer::{AclOperation, Resource};
 use runtime::time;
+use socket_server::authorizer::{AclOperation, Resource};
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,

@@ -15,7 +15,7 @@ use protocol::{
         offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
     },
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// Returns an error code for each partition: `GROUP_SUBSCRIBED_TO_TOPIC` if a member subscribes to its topic, and

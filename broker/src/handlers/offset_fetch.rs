@@ -34,8 +34,8 @@ use protocol::{
         topic_name,
     },
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::{mutated, reachable};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The first version with several groups per request.

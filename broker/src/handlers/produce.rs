@@ -43,11 +43,11 @@ use protocol::{
     record_batch::{BatchError, BatchHeader},
     topic_name::is_internal,
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::{
     buggify, mutated, rand, sometimes, task,
     time::{self, Instant},
 };
+use socket_server::authorizer::{AclOperation, Resource};
 use std::{sync::Arc, time::Duration};
 use transactional::{TransactionalAppends, ValidBatch};
 use validation::BatchValidator;

@@ -10,7 +10,7 @@ use protocol::{
     error_code::ErrorCode,
     internal::{ProducerSnapshotRequest, ProducerSnapshotResponse},
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 use storage::ProducerState;
 

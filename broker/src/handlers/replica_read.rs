@@ -8,7 +8,7 @@ use protocol::{
     error_code::ErrorCode,
     internal::{ReplicaReadRequest, ReplicaReadResponse},
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Responds with at most 1 MiB, or one larger batch, once the disk has delivered it.

@@ -9,5 +9,5 @@ use std::sync::Arc;
 
 /// Returns `ILLEGAL_SASL_STATE` (`KafkaApis.handleSaslAuthenticateRequest`).
 pub(super) fn handle(_: &Arc<Services>, context: &RequestContext, _: SaslAuthenticateRequest) -> HandlerResult {
-    context.done(&requests::sasl_session::unexpected_authenticate())
+    context.done(&socket_server::sasl_session::unexpected_authenticate())
 }

@@ -9,5 +9,5 @@ use std::sync::Arc;
 
 /// Returns `ILLEGAL_SASL_STATE` (`KafkaApis.handleSaslHandshakeRequest`).
 pub(super) fn handle(_: &Arc<Services>, context: &RequestContext, _: SaslHandshakeRequest) -> HandlerResult {
-    context.done(&requests::sasl_session::unexpected_handshake())
+    context.done(&socket_server::sasl_session::unexpected_handshake())
 }

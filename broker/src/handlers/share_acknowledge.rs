@@ -18,12 +18,12 @@ use protocol::{
     ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition},
     messages::{GroupId, ShareAcknowledgeRequest, StrBytes},
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::disk::FileSlice;
 use shares::{
     partition::{AcknowledgeError, Acknowledgements},
     sessions::{FINAL_EPOCH, INITIAL_EPOCH, SessionUpdate, ShareSessionKey},
 };
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The length of the longest member id (`KafkaApis.isMemberIdValid`).

@@ -26,7 +26,6 @@ use protocol::{
     ids::{PartitionIndex, TopicId, TopicPartition},
     messages::ShareFetchRequest,
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::{
     sync::Shutdown,
     task,
@@ -36,6 +35,7 @@ use shares::{
     partition::{AcquireLimits, AcquireMode},
     sessions::{FINAL_EPOCH, HELD_OFFSETS_MAX, INITIAL_EPOCH, SessionUpdate},
 };
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The number of attempts in a row after which a fetch pauses, because its replicas are busy or keep changing.

@@ -13,7 +13,7 @@ use protocol::messages::{
     share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions},
     topic_name,
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Describes each group independently. A group that does not exist, or is not a share group, gets `GROUP_ID_NOT_FOUND`,

@@ -16,7 +16,7 @@ use protocol::messages::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
     share_group_heartbeat_response::{Assignment, TopicPartitions},
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Responds once the heartbeat's records are committed. It does not wait for the initialization of new partitions

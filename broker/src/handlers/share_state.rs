@@ -9,11 +9,11 @@ use super::{
     context::{HandlerResult, RequestContext, ResponseAction},
 };
 use protocol::{api::INITIALIZE_SHARE_GROUP_STATE, ids::TopicPartition, share::SharePartitionKey};
-use requests::authorizer::{AclOperation, Resource};
 use shares::{
     shard::{StateError, StateResult},
     state_requests::{RequestedOperations, StateRequest},
 };
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// Runs the operations of all partitions at once, and responds when each is committed or has failed.

@@ -15,7 +15,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{StrBytes, SyncGroupRequest, SyncGroupResponse},
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
 /// The first version in which a client sends the expected protocol type and name (KIP-559).

@@ -18,7 +18,7 @@ use protocol::{
     },
     transaction::ProducerIdAndEpoch,
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
 /// The first version that identifies topics by id (KIP-1319).

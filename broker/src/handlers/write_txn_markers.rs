@@ -21,8 +21,8 @@ use protocol::{
     },
     transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion},
 };
-use requests::authorizer::{AclOperation, Resource};
 use runtime::time;
+use socket_server::authorizer::{AclOperation, Resource};
 use std::{sync::Arc, time::Duration};
 
 /// How long an administrator's marker waits for its commit: the default `request.timeout.ms`.

@@ -8,11 +8,11 @@ use protocol::{
     api::{API_VERSIONS, BROKER_AUTHENTICATE, BROKER_PROBE, Plane},
     frame::{RequestHead, decode_body, encode_unsupported_api_versions},
 };
-use requests::{
+use runtime::time;
+use socket_server::{
     context::{ConnectionInfo, HandlerResult, RequestContext},
     server::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError},
 };
-use runtime::time;
 use std::sync::Arc;
 
 /// Serves a node until it has proven the cluster secret.

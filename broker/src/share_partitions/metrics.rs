@@ -3,8 +3,8 @@
 use super::SharePartitionManager;
 use crate::metrics::Counter;
 use protocol::{ids::Offset, share::StateBatch};
-use requests::exposition::MetricWriter;
 use shares::partition::Acknowledgements;
+use socket_server::exposition::MetricWriter;
 use std::fmt;
 
 /// The labels of the acknowledge types, by their value on the wire.

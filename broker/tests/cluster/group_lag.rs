@@ -15,8 +15,8 @@ use protocol::{
     messages::{GroupId, OffsetCommitRequest, offset_commit_request::*, topic_name},
     share::AcknowledgeType::{Accept, Release},
 };
-use requests::exposition;
 use runtime::time;
+use socket_server::exposition;
 use std::time::Duration;
 
 /// Returns the text of a new measurement on a node.

@@ -229,7 +229,7 @@ fn default_budgets_follow_memory_limit_and_configured_ones_do_not() {
         properties.memory_limit = MemoryLimit(limit);
         let image = metadata::image::Image::default();
         let layers = ConfigLayers::for_broker(&image, &properties, None);
-        let queued = requests::server::ServerLimits::new(&properties).queued_bytes_max as i64;
+        let queued = socket_server::server::ServerLimits::new(&properties).queued_bytes_max as i64;
         [queued, broker_long(&layers, KEYS[1]), broker_long(&layers, KEYS[2])]
     };
     assert_eq!(budgets(None, &[]), [256 << 20, 128 << 20, 1_000_000]);

@@ -23,7 +23,6 @@ use protocol::{
     record_batch::BatchBuilder,
     security::ClusterSecret,
 };
-use requests::{exposition, metrics::ServerMetrics};
 use runtime::{
     disk::Disk,
     net::Stream,
@@ -32,6 +31,7 @@ use runtime::{
     sync::{self, ShutdownTrigger},
     time::{self, Instant},
 };
+use socket_server::{exposition, metrics::ServerMetrics};
 use std::{
     future::Future,
     path::Path,

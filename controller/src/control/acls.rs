@@ -13,7 +13,7 @@ use protocol::{
         delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl},
     },
 };
-use requests::authorizer::Authorizer;
+use socket_server::authorizer::Authorizer;
 
 /// The most comparisons of an ACL with a filter in one request, which bounds how long it occupies the controller.
 const COMPARISONS_MAX: usize = 20_000_000;

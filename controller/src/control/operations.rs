@@ -41,7 +41,7 @@ use protocol::{
     ids::{BrokerId, MonotonicMillis, TopicId},
     messages::{BrokerHeartbeatRequest, Encodable, HeaderVersion, Request},
 };
-use requests::{
+use socket_server::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };

@@ -7,7 +7,7 @@ use super::{
 use collections::SortedMap;
 use metadata::record::FeatureRange;
 use protocol::ids::{BrokerId, DirectoryId};
-use requests::address::is_loopback;
+use socket_server::address::is_loopback;
 use std::{sync::Arc, time::Duration};
 
 /// Raft timing, snapshot and log options. The defaults suit a low-latency network.

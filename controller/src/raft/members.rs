@@ -16,8 +16,8 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, DirectoryId},
 };
-use requests::address::is_loopback;
 use serde::{Deserialize, Serialize};
+use socket_server::address::is_loopback;
 use std::fmt;
 use thiserror::Error;
 

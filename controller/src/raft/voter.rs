@@ -16,12 +16,12 @@ use super::{
 use collections::SortedMap;
 use openraft::metrics::RaftServerMetrics;
 use protocol::ids::{BrokerId, TermId};
-use requests::address::is_loopback;
 use runtime::{
     disk::Disk,
     sync::{Lock, LockRank, ShutdownTrigger, shutdown, watch},
     time::{self, Instant},
 };
+use socket_server::address::is_loopback;
 use std::{
     io,
     sync::{

@@ -25,7 +25,8 @@ use protocol::{
         EnvelopeRequest, HeaderVersion, SaslAuthenticateRequest, SaslHandshakeRequest,
     },
 };
-use requests::{
+use runtime::time;
+use socket_server::{
     authorizer::{AclOperation, Authorizer, Resource},
     context::{RequestContext, ResponseAction, ResponseFuture},
     describe_acls,
@@ -34,7 +35,6 @@ use requests::{
     quotas::QuotaManager,
     sasl_session,
 };
-use runtime::time;
 use std::{sync::Arc, time::Duration};
 
 /// The timeout for handling a Raft RPC. It must allow the largest snapshot to be written to disk; the sender's own

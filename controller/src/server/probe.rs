@@ -13,12 +13,12 @@ use protocol::{
     ids::{BrokerEpoch, BrokerId},
     internal::BrokerProbeRequest,
 };
-use requests::node_security::NodeSecurity;
 use runtime::{
     sync::{Lock, LockRank},
     time::{self, Instant},
 };
 use security::{ClientSecurity, SecurityConfigError};
+use socket_server::node_security::NodeSecurity;
 use std::{io, sync::Arc, time::Duration};
 
 /// If a broker is still unfenced this long after it refused a connection, it was alive when it refused.

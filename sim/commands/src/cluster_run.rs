@@ -17,7 +17,7 @@ use crate::commands::results;
 use cli::output::{CliError, OutputFormat, print_json};
 use judgement::HistoryRecorder;
 use runtime::{task, time};
-use service::jobs;
+use service_testing::jobs;
 use sim::{
     loading,
     run::{FailureKind, RunOutcome},
@@ -111,7 +111,7 @@ impl ClusterRunArgs {
         history: &HistoryRecorder,
     ) -> Result<RunOutcome, CliError> {
         if scenario.service().is_some() && kafka.is_none() {
-            scenario = service::with_short_waits(&scenario);
+            scenario = service_testing::with_short_waits(&scenario);
         }
         if jobs::needs_baseline(&scenario) {
             let mut measured = self.run_variant(jobs::without_faults(&scenario), kafka.clone(), history).await?;

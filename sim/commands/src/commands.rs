@@ -189,7 +189,7 @@ impl SingleRunArgs {
         let options = RunOptions { keep, record, canary: self.canary, ..RunOptions::default() };
         let variant = driver::variant(&job).map_err(CliError::usage)?;
         let mut outcome = if variant.scenario.service().is_some() {
-            service::jobs::run_here(&job, variant, self.folder.as_deref(), self.record).map_err(cli_error)?
+            service_testing::jobs::run_here(&job, variant, self.folder.as_deref(), self.record).map_err(cli_error)?
         } else {
             let outcome = driver::run_in_process(&job, &variant.scenario, options);
             if let Some(path) = &self.folder {

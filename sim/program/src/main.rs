@@ -8,5 +8,5 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
     let scenarios = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
-    sim_cli::main(BuiltIn { code_version: env!("GREGOR_CODE_VERSION"), scenarios })
+    sim_commands::main(BuiltIn { code_version: env!("GREGOR_CODE_VERSION"), scenarios })
 }

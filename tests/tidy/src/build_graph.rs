@@ -22,18 +22,18 @@ fn has(packages: &SortedSet<String>, name: &str) -> bool {
 #[test]
 fn production_build_has_no_simulation() {
     let (production, development) = (packages("--edges=no-dev"), packages("--workspace --edges=no-dev"));
-    for name in ["madsim", "gregor-sim", "gregor-service"] {
+    for name in ["madsim", "gregor-sim", "gregor-service-testing"] {
         assert!(!has(&production, name) && has(&development, name), "{name}");
     }
     let has_feature = |line: &&String| line.rsplit(' ').next().is_some_and(|features| features.contains("simulation"));
     assert_eq!(production.iter().find(has_feature), None);
 }
 
-/// Otherwise `cargo test -p CRATE -p gregor-simulator --lib` would compile the dependencies again.
+/// Otherwise `cargo test -p CRATE -p gregor-sim-program --lib` would compile the dependencies again.
 #[test]
 fn simulator_enables_every_feature_of_workspace() {
     let (workspace, simulator) =
-        (packages("--workspace --edges=no-dev"), packages("--package=gregor-simulator --edges=no-dev"));
+        (packages("--workspace --edges=no-dev"), packages("--package=gregor-sim-program --edges=no-dev"));
     let others: Vec<_> = workspace.difference(&simulator).filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!(others, ["gregor", "gregor-tidy"]);
 }
@@ -43,7 +43,7 @@ fn simulator_enables_every_feature_of_workspace() {
 fn only_programs_depend_on_code_version() {
     let users = packages("--workspace --edges=no-dev --invert=gregor-code-version");
     let names: SortedSet<&str> = users.iter().filter_map(|line| line.split_whitespace().next()).collect();
-    assert_eq!(names, SortedSet::from(["gregor", "gregor-code-version", "gregor-simulator"]));
+    assert_eq!(names, SortedSet::from(["gregor", "gregor-code-version", "gregor-sim-program"]));
 }
 
 /// A dev-dependency that enables a feature of a shared crate would make `make test` compile everything above it again.

@@ -13,7 +13,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("code-version", &[]),
     ("bench", &[]),
     ("collections", &[]),
-    ("timeline", &[]),
+    ("timeline-widget", &[]),
     ("macros", &[]),
     ("instrumentation", &["macros"]),
     ("protocol", &[]),
@@ -28,17 +28,20 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("administration", &["protocol", "metadata", "client", "schemas", "security", "runtime"]),
     ("schemas", &[]),
     ("registry", &["client", "schemas", "runtime"]),
-    ("console", &["protocol", "client", "scenario", "administration", "schemas", "registry", "timeline", "runtime"]),
-    ("requests", &["protocol", "metadata", "runtime", "security"]),
-    ("controller", &["protocol", "metadata", "connection", "requests", "runtime", "security", "instrumentation"]),
+    (
+        "console",
+        &["protocol", "client", "scenario", "administration", "schemas", "registry", "timeline-widget", "runtime"],
+    ),
+    ("socket-server", &["protocol", "metadata", "runtime", "security"]),
+    ("controller", &["protocol", "metadata", "connection", "socket-server", "runtime", "security", "instrumentation"]),
     ("groups", &["protocol", "instrumentation"]),
     ("transactions", &["protocol", "instrumentation"]),
     ("shares", &["protocol", "instrumentation"]),
-    ("broker-event", &["protocol", "metadata", "storage", "groups", "shares", "transactions", "runtime"]),
+    ("broker-events", &["protocol", "metadata", "storage", "groups", "shares", "transactions", "runtime"]),
     (
         "broker",
         &[
-            "broker-event",
+            "broker-events",
             "protocol",
             "metadata",
             "storage",
@@ -46,7 +49,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "transactions",
             "shares",
             "connection",
-            "requests",
+            "socket-server",
             "runtime",
             "security",
             "instrumentation",
@@ -55,7 +58,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("node", &["protocol", "metadata", "storage", "controller", "broker", "runtime", "security"]),
     ("proxy", &["protocol", "runtime"]),
     (
-        "service",
+        "service-testing",
         &[
             "protocol",
             "client",
@@ -95,7 +98,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "groups",
             "transactions",
             "shares",
-            "broker-event",
+            "broker-events",
             "client",
             "history",
             "scenario",
@@ -109,7 +112,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "history",
             "scenario",
             "node",
-            "timeline",
+            "timeline-widget",
             "security",
             "protocol",
             "metadata",
@@ -137,7 +140,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "registry",
             "console",
             "history",
-            "requests",
+            "socket-server",
             "controller",
             "broker",
             "node",
@@ -148,11 +151,22 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "sim-cli",
-        &["protocol", "metadata", "client", "history", "broker", "supervisor", "sim", "service", "cli", "runtime"],
+        "sim-commands",
+        &[
+            "protocol",
+            "metadata",
+            "client",
+            "history",
+            "broker",
+            "supervisor",
+            "sim",
+            "service-testing",
+            "cli",
+            "runtime",
+        ],
     ),
     ("gregor", &["cli"]),
-    ("simulator", &["sim", "sim-cli"]),
+    ("sim-program", &["sim", "sim-commands"]),
 ];
 
 /// External crates, and the workspace crates that may depend on each.
@@ -164,7 +178,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("openraft-rt", &["runtime"]),
     ("openraft-rt-tokio", &["runtime"]),
     ("kafka-protocol", &["protocol"]),
-    ("clap", &["cli", "sim-cli", "bench"]),
+    ("clap", &["cli", "sim-commands", "bench"]),
     ("aws-lc-rs", &["security"]),
     ("rustls", &["runtime", "security"]),
 ];
@@ -263,12 +277,9 @@ pub(crate) fn root() -> PathBuf {
 /// Returns a crate's directory, from the root of the workspace.
 fn directory(name: &str) -> String {
     let folder = match name {
-        "requests" => "socket-server",
-        "broker-event" => "events",
-        "timeline" => "timeline-widget",
-        "service" => "service-testing",
-        "sim-cli" => "commands",
-        "simulator" => "program",
+        "broker-events" => "events",
+        "sim-commands" => "commands",
+        "sim-program" => "program",
         _ => name,
     };
     let mut nested = ["base", "broker", "sim", "tools", "tests"].into_iter().map(|parent| format!("{parent}/{folder}"));

@@ -132,7 +132,7 @@ impl SecurityArgs {
 }
 
 /// The default log filter of a server.
-pub const SERVER_LOG_FILTER: &str = "warn,openraft=error,gregor_requests=info,gregor_security=info";
+pub const SERVER_LOG_FILTER: &str = "warn,openraft=error,gregor_socket_server=info,gregor_security=info";
 /// The timeout of an admin request.
 pub const ADMIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 

@@ -20,8 +20,8 @@ use controller::Controller;
 use metadata::config::Properties;
 use metrics::Scraper;
 use readiness::ReadinessCheck;
-use requests::exposition;
 use runtime::{net::Listener, sync::Shutdown};
+use socket_server::exposition;
 use std::sync::{Arc, OnceLock, Weak, atomic::AtomicBool};
 
 /// The key for the listen address, as `host:port`. An empty value disables the endpoint.

@@ -28,13 +28,13 @@ const ASSETS: [(&str, &str, &[&str]); 5] = [
     (
         "/console.css",
         STYLE,
-        &[timeline::STYLE, include_str!("../assets/uplot/uPlot.min.css"), include_str!("../assets/console.css")],
+        &[timeline_widget::STYLE, include_str!("../assets/uplot/uPlot.min.css"), include_str!("../assets/console.css")],
     ),
     (
         "/console.js",
         SCRIPT,
         &[
-            timeline::SCRIPT,
+            timeline_widget::SCRIPT,
             include_str!("../assets/charts.js"),
             include_str!("../assets/live-timeline.js"),
             include_str!("../assets/outcomes.js"),

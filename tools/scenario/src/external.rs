@@ -1,4 +1,4 @@
-//! Pure. What a timeline needs of a user's service. The crate `service` implements it.
+//! Pure. What a timeline needs of a user's service. The crate `service-testing` implements it.
 
 use crate::condition::Measure;
 

@@ -9,8 +9,8 @@ use protocol::{
     },
     ids::{BrokerId, PartitionIndex},
 };
-use requests::context::{RequestContext, ResponseAction};
 use runtime::{disk::FileSlice, net::BodySlice};
+use socket_server::context::{RequestContext, ResponseAction};
 
 pub(super) fn partition(
     partition: PartitionIndex,

@@ -6,7 +6,7 @@
 use crate::handlers::Services;
 use metadata::image::{BrokerImage, Image};
 use protocol::ids::BrokerId;
-use requests::context::RequestContext;
+use socket_server::context::RequestContext;
 
 /// Returns the brokers in the consumer's `rack` that it can reach. Returns none without a selector or a rack, or if
 /// this broker is in that rack.

@@ -19,8 +19,8 @@ use protocol::{
     ids::{BrokerEpoch, BrokerId, PartitionIndex, TopicId},
     messages::{FetchRequest, fetch_request::FetchPartition},
 };
-use requests::{authorizer::AclOperation, context::RequestContext};
 use runtime::{buggify, rand, reachable};
+use socket_server::{authorizer::AclOperation, context::RequestContext};
 
 /// The memory that a fetch holds for one partition while it waits.
 const PARTITION_BYTES: usize = size_of::<PartitionFetch>() + size_of::<LogReadResult>();

@@ -22,7 +22,7 @@ use protocol::{
     topic_name,
     topic_name::is_internal,
 };
-use requests::authorizer::{AclOperation, Resource};
+use socket_server::authorizer::{AclOperation, Resource};
 
 /// The first version that can request topics by id (KIP-516; versions 10 and 11 have the field but do not support it).
 const TOPIC_IDS_SINCE: i16 = 12;

@@ -21,12 +21,12 @@ use protocol::{
     error_code::ErrorCode,
     record_batch::{BatchError, BatchHeader},
 };
-use requests::context::RequestContext;
 use runtime::{
     sync::Semaphore,
     task,
     time::{self, Instant},
 };
+use socket_server::context::RequestContext;
 use std::sync::Arc;
 
 /// The maximum number of small batches, and of ordinary ones, that a broker validates on blocking threads at once.

@@ -440,7 +440,7 @@ fn cleaner_skips_records_above_high_watermark() {
 /// Returns the value of the cleaner metric whose name ends with `name`.
 fn metric(fixture: &Fixture, name: &str) -> Option<f64> {
     let partitions = fixture.partitions().clone();
-    let text = requests::exposition::encode(move |out| report::cleaner(out, &partitions, &partitions.all()));
+    let text = socket_server::exposition::encode(move |out| report::cleaner(out, &partitions, &partitions.all()));
     let series = text.lines().filter(|line| line.split(['{', ' ']).next().is_some_and(|metric| metric.ends_with(name)));
     let mut found = series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
     found.next().inspect(|_| assert!(found.next().is_none(), "only one log directory reports the metric"))

@@ -8,7 +8,7 @@ use protocol::{
     messages::{AlterClientQuotasRequest, AlterClientQuotasResponse},
     security_errors,
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 
 #[instrumentation::mutate]
 impl Operation for AlterClientQuotasRequest {

@@ -18,7 +18,7 @@ macro_rules! config_operation {
             };
             use metadata::{config::Properties, image::Image};
             use protocol::{error_code::ErrorCode, ids::MonotonicMillis, messages::StrBytes};
-            use requests::{
+            use socket_server::{
                 authorizer::{AclOperation, Resource},
                 context::RequestContext,
             };

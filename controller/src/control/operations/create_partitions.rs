@@ -12,7 +12,7 @@ use protocol::{
         create_partitions_response::CreatePartitionsTopicResult,
     },
 };
-use requests::{
+use socket_server::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };

@@ -17,7 +17,7 @@ use protocol::{
         create_topics_response::CreatableTopicResult,
     },
 };
-use requests::{
+use socket_server::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };

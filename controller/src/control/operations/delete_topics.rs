@@ -11,7 +11,7 @@ use protocol::{
     ids::{MonotonicMillis, TopicId},
     messages::{DeleteTopicsRequest, DeleteTopicsResponse, delete_topics_response::DeletableTopicResult},
 };
-use requests::{
+use socket_server::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };

@@ -7,7 +7,7 @@ use protocol::{
     ids::MonotonicMillis,
     messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, StrBytes},
 };
-use requests::authorizer::AclOperation;
+use socket_server::authorizer::AclOperation;
 
 #[instrumentation::mutate]
 impl Operation for ListPartitionReassignmentsRequest {

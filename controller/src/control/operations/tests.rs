@@ -6,7 +6,7 @@ use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest, topic_name,
 };
-use requests::{
+use socket_server::{
     authorizer::{Authorizer, Principal},
     context::ConnectionInfo,
 };

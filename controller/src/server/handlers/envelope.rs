@@ -25,11 +25,11 @@ use protocol::{
     internal::{denies_super_user, requires_acls, with_envelope_offset, with_envelope_throttle_time},
     messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion, Request},
 };
-use requests::{
+use runtime::{mutated, rand, time};
+use socket_server::{
     authorizer::{AclOperation, Principal, Resource},
     context::{ConnectionInfo, RequestContext, ResponseAction},
 };
-use runtime::{mutated, rand, time};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// Handles the embedded request and wraps its response. `NOT_CONTROLLER` is returned on the envelope, so that the

@@ -12,11 +12,11 @@ use protocol::{
         describe_cluster_response::DescribeClusterBroker,
     },
 };
-use requests::{
+use runtime::time;
+use socket_server::{
     authorizer::{AclOperation, OPERATIONS_UNKNOWN, Resource},
     context::RequestContext,
 };
-use runtime::time;
 use std::time::Duration;
 
 /// The maximum bytes of records in a MetadataFetch response, unless a single record is larger.

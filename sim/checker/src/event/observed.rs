@@ -1,7 +1,7 @@
 //! Pure. An event with its time and node, in the form that invariants and the timeline receive.
 
 use crate::event::{ClientEvent, ClusterEvent, Exchange, MemberEvent, ShareClientEvent, TenantEvent, TransactionEvent};
-use broker_event::{ReplicaEvent, ShareEvent, TransactionEvent as CoordinatorEvent};
+use broker_events::{ReplicaEvent, ShareEvent, TransactionEvent as CoordinatorEvent};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, TopicPartition};
 use storage::event::LogEvent;

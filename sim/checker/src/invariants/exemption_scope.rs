@@ -9,7 +9,7 @@ use crate::{
     },
     ledger::{Exemption, Ledger},
 };
-use broker_event::{OffsetsAction, ReplicaEvent, ShareEvent};
+use broker_events::{OffsetsAction, ReplicaEvent, ShareEvent};
 
 /// The data whose loss exempts a failed check of an invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

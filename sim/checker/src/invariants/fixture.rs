@@ -8,7 +8,7 @@ use crate::{
     },
     ledger::Ledger,
 };
-use broker_event::{OffsetsAction, ReplicaEvent};
+use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use groups::{
     ids::{Generation, GroupEpoch, MemberEpoch},

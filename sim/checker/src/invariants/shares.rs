@@ -2,7 +2,7 @@
 
 use super::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::ShareLeader;
-use broker_event::{DeliveryAction, ShareEvent};
+use broker_events::{DeliveryAction, ShareEvent};
 use protocol::{
     ids::{BrokerId, LeaderEpoch},
     share::SharePartitionKey,

@@ -3,7 +3,7 @@
 
 use super::{Exemption, Ledger};
 use crate::event::{NamedPartition, PartitionName, observed::AnyEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use groups::record::Record;
 use history::transactions::{Anomaly, AnomalyKind, IsRemoved, TransactionHistory};
 use protocol::ids::Offset;

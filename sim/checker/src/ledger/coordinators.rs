@@ -2,7 +2,7 @@
 //! of each transactional id according to the committed ones.
 
 use super::{Batch, CommittedLog, Ledger};
-use broker_event::TransactionEvent;
+use broker_events::TransactionEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::{DiskChange, Ledger, Replica};
 use crate::event::Impairment;
-use broker_event::DirectoryAction;
+use broker_events::DirectoryAction;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
 use storage::event::LogEvent;
 

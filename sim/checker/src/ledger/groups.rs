@@ -8,7 +8,7 @@ pub use offsets::LoggedOffset;
 
 use super::Ledger;
 use crate::event::PartitionName;
-use broker_event::{OffsetsAction, ReplicaEvent};
+use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::SortedMap;
 use groups::{
     ids::{Generation, GroupEpoch, GroupId, MemberEpoch, MemberId},

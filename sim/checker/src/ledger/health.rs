@@ -8,7 +8,7 @@ use crate::event::{
     ClusterEvent, Impairment,
     observed::{AnyEvent, ObservedEvent},
 };
-use broker_event::{ReplicaEvent, ShareEvent, TransactionEvent};
+use broker_events::{ReplicaEvent, ShareEvent, TransactionEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::{

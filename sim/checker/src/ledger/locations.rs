@@ -5,7 +5,7 @@
 //! opens both at its next start, and the ledger changes to the second one only if the broker does.
 
 use crate::event::{ClusterEvent, DiskChange, observed::AnyEvent};
-use broker_event::{DirectoryAction, ReplicaEvent};
+use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, TopicPartition};
 use storage::event::LogEvent;

@@ -6,7 +6,7 @@ use crate::event::{
     ClusterEvent,
     observed::{AnyEvent, ObservedEvent},
 };
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use metadata::{image::Image, record::Record};

@@ -1,7 +1,7 @@
 //! Pure. Applies the events of brokers to the replicas in the ledger: roles, ISRs and high watermarks.
 
 use super::{Ledger, Replica};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use metadata::image::PartitionImage;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition};

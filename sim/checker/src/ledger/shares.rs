@@ -2,7 +2,7 @@
 
 use super::Ledger;
 use crate::event::{ShareAction, ShareClientEvent};
-use broker_event::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent};
+use broker_events::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::{
     coordinator::partition_for,

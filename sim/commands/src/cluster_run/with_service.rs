@@ -3,7 +3,7 @@
 
 use super::{event_printer, phases};
 use cli::output::{CliError, OutputFormat};
-use service::{Harness, Host};
+use service_testing::{Harness, Host};
 use sim::{
     external::ServiceProgress,
     run::{RunOutcome, ServiceHarness},
@@ -48,8 +48,8 @@ pub async fn play(scenario: &Scenario, nodes: &PlayerSetup, format: OutputFormat
     let (failure, omitted_steps) = (evidence.verdict(scenario), evidence.optional_steps());
     let mut outcome = RunOutcome { failure, faults: played.faults, omitted_steps, ..RunOutcome::default() };
     result.complete(scenario, &mut outcome);
-    service::attach_output(&mut outcome, &output);
-    service::keep_output(scenario, &mut outcome, &output, None).await;
+    service_testing::attach_output(&mut outcome, &output);
+    service_testing::keep_output(scenario, &mut outcome, &output, None).await;
     Ok(outcome)
 }
 

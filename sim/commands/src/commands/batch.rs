@@ -13,7 +13,7 @@ use crate::progress::Progress;
 use cli::output::{self, CliError, OutputFormat};
 use collections::SortedMap;
 use runtime::{task::block_on_real, time};
-use service::jobs;
+use service_testing::jobs;
 use sim::{
     batch::{advice::AdviceCase, folder, selection::SelectedScenario},
     run::FailureKind,

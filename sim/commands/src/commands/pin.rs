@@ -70,7 +70,7 @@ impl PinArgs {
             let message = format!("not saved: the run did not finish: {}", failure.what);
             return Err(CliError { message, code: EXIT_INTERNAL_ERROR });
         }
-        if service::jobs::is_unusable(&ran[0].outcome) {
+        if service_testing::jobs::is_unusable(&ran[0].outcome) {
             return Err(CliError::usage(format!("not saved. {}", ran[0].outcome.verdict())));
         }
         if ran.get(1).is_some_and(|mutated| repin::catching_failure(&mutated.outcome).is_none()) {

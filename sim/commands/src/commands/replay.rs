@@ -3,7 +3,7 @@
 use super::{EXIT_NOT_DETERMINISTIC, cli_error, results, seed_number};
 use crate::progress::Progress;
 use cli::output::CliError;
-use service::jobs;
+use service_testing::jobs;
 use sim::{
     batch::{
         folder,
@@ -207,7 +207,7 @@ impl ReplayArgs {
         let keep = self.trace.then_some(0..u64::MAX);
         let options = RunOptions { keep, record: self.out.is_some(), ..RunOptions::default() };
         let outcome = match recording.clone() {
-            Some(recording) => service::replay(&run.variant.scenario, run.job.seed, recording, options),
+            Some(recording) => service_testing::replay(&run.variant.scenario, run.job.seed, recording, options),
             None => driver::run_in_process(&run.job, &run.variant.scenario, options),
         };
         drop(progress);

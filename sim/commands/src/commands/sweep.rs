@@ -8,7 +8,7 @@ use super::{
 use cli::output::CliError;
 use collections::SortedSet;
 use runtime::{task::block_on_real, time};
-use service::sweep::SearchLimits;
+use service_testing::sweep::SearchLimits;
 use sim::{
     batch::{
         pins::{self, PinSeeds},

@@ -15,9 +15,9 @@ use protocol::{
     acl::{AclBinding, AclFilter, AclOperation, AclPermission, CLUSTER_NAME, PatternType, ResourceType, WILDCARD},
     ids::BrokerId,
 };
-use requests::authorizer::{Authorizer, Principal, Requester, Resource, Verdict, remedy};
 use runtime::{task::block_on_real, time};
 use serde_json::{Value, json};
+use socket_server::authorizer::{Authorizer, Principal, Requester, Resource, Verdict, remedy};
 use std::{net::IpAddr, process::ExitCode, time::Duration};
 
 /// How long `add` and `remove` wait for all brokers to apply the change.

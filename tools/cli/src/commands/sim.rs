@@ -1,4 +1,4 @@
-//! `gregor sim`: the deterministic simulator. The crate `sim-cli` has its subcommands.
+//! `gregor sim`: the deterministic simulator. The crate `sim-commands` has its subcommands.
 
 use crate::{Program, output::CliError, simulator::DelegatedArgs};
 use std::process::ExitCode;

@@ -5,17 +5,17 @@ use crate::processes;
 use broker::GroupLag;
 use bytes::Bytes;
 use collections::SortedMap;
-use requests::{
-    exposition::{self, MetricWriter, NO_LABELS},
-    metrics::ServerMetrics,
-    node_security::NodeSecurity,
-};
 use runtime::{
     sync::{AsyncMutex, OwnedSemaphorePermit, Semaphore},
     task,
     time::{self, Instant},
 };
 use rustix::process::{Resource, getpid, getrlimit};
+use socket_server::{
+    exposition::{self, MetricWriter, NO_LABELS},
+    metrics::ServerMetrics,
+    node_security::NodeSecurity,
+};
 use std::{
     fmt, io,
     sync::{Arc, Weak, atomic::Ordering},

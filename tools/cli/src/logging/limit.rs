@@ -10,7 +10,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::{Layer, layer::Context};
 
 /// The prefixes of the log targets whose lines clients cause.
-const TARGETS: [&str; 3] = ["gregor_requests", "gregor_security", "gregor_broker::handlers"];
+const TARGETS: [&str; 3] = ["gregor_socket_server", "gregor_security", "gregor_broker::handlers"];
 /// The most lines from one place in one interval.
 const LINES_MAX: u64 = 200;
 const INTERVAL_MS: i64 = 10_000;

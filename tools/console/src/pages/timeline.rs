@@ -53,7 +53,7 @@ fn micros(millis: i64) -> i64 {
     millis * 1000
 }
 
-/// Returns the history as `Recording` in the crate `timeline` reads it, with the topic of the selected partition.
+/// Returns the history as `Recording` in the crate `timeline-widget` reads it, with the topic of the selected partition.
 pub(crate) async fn recording(visit: Visit) -> Response {
     let now = time::wall_now();
     let mut hosts: Vec<Value> = visit.cluster.nodes.values().map(host).collect();

@@ -94,7 +94,7 @@ fn http_get(nodes: &TestCluster, path: &str) -> String {
 #[test]
 fn node_serves_when_log_pipe_is_full_or_closed() {
     let nodes = TestCluster::start("log-pipe", 1);
-    let mut node = restart_after(&nodes, "export GREGOR_LOG=gregor_requests=debug");
+    let mut node = restart_after(&nodes, "export GREGOR_LOG=gregor_socket_server=debug");
     // Each rejected request is logged twice, which fills the pipe's 64 KiB buffer.
     let send_bad_request = || {
         let mut stream = connect(nodes.base_port);

@@ -3,7 +3,7 @@ use crate::handlers::fixture::{LISTENER, MetadataFixture, context, topic_id};
 use metadata::record::Record;
 use protocol::ids::{DirectoryId, PartitionIndex};
 use protocol::{api::METADATA, frame::encode_response, messages::StrBytes};
-use requests::authorizer::OPERATIONS_UNKNOWN;
+use socket_server::authorizer::OPERATIONS_UNKNOWN;
 
 /// The bits of `AclEntry.supportedOperations` for a topic and for the cluster.
 const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;

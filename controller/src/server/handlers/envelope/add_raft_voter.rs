@@ -9,7 +9,7 @@ use protocol::{
     error_message,
     messages::{AddRaftVoterRequest, AddRaftVoterResponse},
 };
-use requests::{address::host_and_port, context::RequestContext};
+use socket_server::{address::host_and_port, context::RequestContext};
 
 /// The length of the longest DNS name.
 const HOST_BYTES_MAX: usize = 255;

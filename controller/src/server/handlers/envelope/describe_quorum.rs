@@ -12,11 +12,11 @@ use protocol::{
         topic_name,
     },
 };
-use requests::{
+use runtime::time;
+use socket_server::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };
-use runtime::time;
 use std::time::Duration;
 
 /// The topic-partition that represents the metadata log (`Topic.CLUSTER_METADATA_TOPIC_PARTITION`).

@@ -6,7 +6,7 @@ use protocol::{
     error_message,
     messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse},
 };
-use requests::context::RequestContext;
+use socket_server::context::RequestContext;
 
 impl QuorumRequest for RemoveRaftVoterRequest {
     async fn handle(&self, apis: &ControllerApis, context: &RequestContext) -> Result<Self::Response, ErrorCode> {

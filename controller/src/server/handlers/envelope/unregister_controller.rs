@@ -11,7 +11,7 @@ use protocol::{
     ids::BrokerId,
     messages::{UnregisterControllerRequest, UnregisterControllerResponse},
 };
-use requests::{
+use socket_server::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
 };

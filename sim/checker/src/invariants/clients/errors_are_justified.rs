@@ -79,7 +79,7 @@ mod tests {
             init_producer_id, list_groups, list_offsets, orders, producer, transaction, unknown_member,
         },
     };
-    use broker_event::{DirectoryAction, ReplicaEvent};
+    use broker_events::{DirectoryAction, ReplicaEvent};
     use groups::record::Record;
     use protocol::topic_name::OFFSETS_TOPIC;
     use protocol::{error_code::ErrorCode, ids::Offset, transaction::TRANSACTION_STATE_TOPIC};

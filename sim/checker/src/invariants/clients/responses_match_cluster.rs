@@ -94,7 +94,7 @@ mod tests {
     fn leading() -> Fixture {
         let fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0);
         let next = fixture.ledger.image.offset();
-        fixture.replica(1, broker_event::ReplicaEvent::MetadataImage { next, digest: 0 })
+        fixture.replica(1, broker_events::ReplicaEvent::MetadataImage { next, digest: 0 })
     }
 
     #[test]
@@ -114,7 +114,7 @@ mod tests {
         let wrong = || topic_metadata(orders().topic_id, 3);
         assert_eq!(restored().exchange(2, wrong()).verdict, Ok(()));
         assert!(restored().exchange(1, list_offsets(ErrorCode::None, 6)).verdict.is_err());
-        let image = || broker_event::ReplicaEvent::MetadataImage { next: offset.next(), digest: 0 };
+        let image = || broker_events::ReplicaEvent::MetadataImage { next: offset.next(), digest: 0 };
         let informed = (1..=4).fold(restored().record(in_sync(&[1, 2])), |fixture, id| fixture.replica(id, image()));
         assert!(informed.wait(2).exchange(2, wrong()).verdict.is_err());
     }

@@ -8,7 +8,7 @@
 
 use crate::event::{Exchange, GroupMember, MemberAction, MemberEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::{OffsetsAction, ReplicaEvent};
+use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::SortedMap;
 use groups::record::{CommittedOffset, CurrentAssignmentValue, Record};
 use protocol::{

@@ -7,7 +7,7 @@
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{BatchContents, Exemption};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
 use protocol::ids::{BrokerId, Offset, TopicPartition};

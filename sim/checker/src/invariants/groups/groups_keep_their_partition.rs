@@ -6,7 +6,7 @@
 //! from a backup without that topic creates another one, in which the rule holds again.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::{OffsetsAction, ReplicaEvent};
+use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use groups::ids::GroupId;
 use protocol::ids::TopicPartition;

@@ -115,7 +115,7 @@ mod tests {
             Fixture, commit, member, named_partition, offset_fetch, orders, orders_name, partition_of, tag,
         },
     };
-    use broker_event::ReplicaEvent;
+    use broker_events::ReplicaEvent;
     use metadata::record::Record;
     use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
     use uuid::Uuid;

@@ -3,7 +3,7 @@
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::{ReplicaEvent, TransactionEvent};
+use broker_events::{ReplicaEvent, TransactionEvent};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 

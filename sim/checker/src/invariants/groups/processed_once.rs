@@ -8,7 +8,7 @@
 use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{CommittedOffset, Record};
 use protocol::ids::{Offset, PartitionIndex};

@@ -6,7 +6,7 @@
 //! Exemption: the coordinator has no offset because its topic was deleted.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::{OffsetsAction, ReplicaEvent};
+use broker_events::{OffsetsAction, ReplicaEvent};
 use groups::record::{CommittedOffset, Record};
 use protocol::ids::Offset;
 

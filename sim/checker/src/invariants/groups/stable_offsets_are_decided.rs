@@ -5,7 +5,7 @@
 //! A pending offset does not count once a later record with its key has taken effect, or its topic is deleted.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::{OffsetsAction, ReplicaEvent};
+use broker_events::{OffsetsAction, ReplicaEvent};
 use groups::record::Record;
 use protocol::ids::Offset;
 

@@ -7,7 +7,7 @@
 
 use super::{Schedule, overdue};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 

@@ -8,7 +8,7 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::SECOND;
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use metadata::image::Image;
 use protocol::{error_code::ErrorCode, ids::BrokerId};

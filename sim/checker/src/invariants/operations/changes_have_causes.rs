@@ -12,7 +12,7 @@ use super::{nanos, target_replicas};
 use crate::event::{ClientEvent, ClusterEvent, Exchange};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::SECOND;
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
 use collections::{SortedMap, SortedSet};
 use metadata::{

@@ -4,7 +4,7 @@
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Replica;
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use protocol::ids::BrokerId;
 

@@ -9,7 +9,7 @@
 use crate::event::{ClusterEvent, DiskChange};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};

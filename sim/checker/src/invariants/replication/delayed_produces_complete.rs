@@ -7,7 +7,7 @@
 
 use crate::event::{ClusterEvent, Impairment};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 

@@ -2,7 +2,7 @@
 //! committed log. Only a leader commits records; a follower just learns the high watermark.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use protocol::ids::Offset;
 
 /// Detects follower high watermarks that cover uncommitted or divergent records.

@@ -8,7 +8,7 @@
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 
 /// Detects followers that serve uncommitted or divergent records.
 pub const INVARIANT: Invariant = Invariant {

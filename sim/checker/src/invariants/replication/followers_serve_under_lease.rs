@@ -4,7 +4,7 @@
 //! A response without records counts too, because it keeps the consumer from the leader. Kafka has no bound (KIP-392).
 
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 

@@ -2,7 +2,7 @@
 //! broker epoch has all committed records (KIP-966; KIP-497, KIP-903).
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicPartition};
 

@@ -2,7 +2,7 @@
 //! leader election beyond the fault budget (KIP-101, KIP-966).
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 
 /// Compares each new leader's log with the committed log.
 pub const INVARIANT: Invariant = Invariant {

@@ -2,7 +2,7 @@
 //! elect (KIP-497, KIP-966).
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 
 /// Compares a leader's maximal ISR with the controller's ISR and ELR whenever the high watermark advances.
 pub const INVARIANT: Invariant = Invariant {

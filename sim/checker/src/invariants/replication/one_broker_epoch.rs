@@ -3,7 +3,7 @@
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerEpoch, BrokerId};
 

@@ -2,7 +2,7 @@
 //! KIP-279).
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 
 /// Compares a replica's log with the committed log on every high watermark update.
 pub const INVARIANT: Invariant = Invariant {

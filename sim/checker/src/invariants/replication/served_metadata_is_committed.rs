@@ -2,7 +2,7 @@
 //! a controller response (a registration or an ISR change) reflects only applied records (KIP-631).
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use metadata::event::ControllerEvent;
 use protocol::ids::MetadataOffset;
 

@@ -9,7 +9,7 @@
 
 use crate::event::{TenantEvent, TenantReply};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use groups::record::Record as GroupRecord;
 use metadata::record::Record;

@@ -7,7 +7,7 @@ use super::{LeaderCheck, LeaderStep};
 use crate::event::{AcknowledgeReply, ShareAction, ShareClientEvent};
 use crate::invariants::{AnyEvent, Invariant, Ledger};
 use crate::ledger::each_offset;
-use broker_event::{ChangeCause, DeliveryAction, DeliveryChange};
+use broker_events::{ChangeCause, DeliveryAction, DeliveryChange};
 use collections::SortedMap;
 use protocol::{
     ids::{LeaderEpoch, Offset},

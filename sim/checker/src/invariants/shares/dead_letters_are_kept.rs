@@ -4,7 +4,7 @@
 use crate::event::{ClientEvent, RecordTag, ShareAction, ShareClientEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
 use crate::ledger::each_offset;
-use broker_event::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent};
+use broker_events::{ChangeCause, DeliveryAction, DeliveryChange, ShareEvent};
 use collections::SortedMap;
 use metadata::config::{
     TopicConfig,

@@ -7,7 +7,7 @@ use crate::{
     invariants::{ExemptionScope, Invariant},
     ledger::{SharedRecord, each_offset},
 };
-use broker_event::{ChangeCause, DeliveryAction, DeliveryChange};
+use broker_events::{ChangeCause, DeliveryAction, DeliveryChange};
 use protocol::{
     ids::Offset,
     share::{

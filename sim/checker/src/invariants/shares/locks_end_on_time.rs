@@ -6,7 +6,7 @@ use crate::{
     invariants::{ExemptionScope, Invariant},
     ledger::each_offset,
 };
-use broker_event::{ChangeCause, DeliveryAction};
+use broker_events::{ChangeCause, DeliveryAction};
 use collections::SortedSet;
 use protocol::ids::Offset;
 

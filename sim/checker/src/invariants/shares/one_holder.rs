@@ -6,7 +6,7 @@ use crate::{
     invariants::{ExemptionScope, Invariant},
     ledger::each_offset,
 };
-use broker_event::{ChangeCause, DeliveryAction};
+use broker_events::{ChangeCause, DeliveryAction};
 use protocol::{ids::Offset, share::DeliveryState};
 
 pub const INVARIANT: Invariant = Invariant {

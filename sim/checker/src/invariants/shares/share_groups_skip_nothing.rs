@@ -7,7 +7,7 @@
 use super::{LeaderCheck, LeaderStep};
 use crate::invariants::{AnyEvent, Invariant, Ledger};
 use crate::ledger::{Visibility, each_offset};
-use broker_event::{ChangeCause, DeliveryAction, ShareEvent};
+use broker_events::{ChangeCause, DeliveryAction, ShareEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::{
     ids::{Offset, TopicId, TopicPartition},

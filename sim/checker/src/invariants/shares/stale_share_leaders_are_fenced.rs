@@ -3,7 +3,7 @@
 
 use super::{LeaderCheck, LeaderStep};
 use crate::invariants::{AnyEvent, Invariant, Ledger};
-use broker_event::{DeliveryAction, ShareEvent};
+use broker_events::{DeliveryAction, ShareEvent};
 use collections::SortedMap;
 use protocol::{
     ids::{BrokerId, LeaderEpoch},

@@ -7,7 +7,7 @@
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 
 /// Detects corrupt batches that reach a consumer or a follower.
 pub const INVARIANT: Invariant = Invariant {

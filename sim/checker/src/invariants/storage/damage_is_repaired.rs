@@ -9,7 +9,7 @@ use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::SECOND;
-use broker_event::{DirectoryAction, ReplicaEvent};
+use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::{AppendOrigin, LogEvent};

@@ -9,7 +9,7 @@
 use crate::event::{ClientEvent, ClusterEvent, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::{ConfigResource, Record};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};

@@ -9,7 +9,7 @@ use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Exemption, SECOND};
-use broker_event::{DirectoryAction, ReplicaEvent};
+use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, TopicPartition};
 use storage::event::LogEvent;

@@ -3,7 +3,7 @@
 //! (KIP-279). A torn write that counted as damage would need an operator.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use storage::event::LogEvent;
 
 /// Detects false reports of log corruption.

@@ -2,7 +2,7 @@
 //! log end offset (KIP-392, KAFKA-9543). The error makes a consumer reset its position.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 
 /// Detects spurious `OFFSET_OUT_OF_RANGE` errors.
 pub const INVARIANT: Invariant = Invariant {

@@ -11,7 +11,7 @@
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
-use broker_event::{DirectoryAction, ReplicaEvent};
+use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::SortedSet;
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};

@@ -4,7 +4,7 @@
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Batch;
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};

@@ -7,7 +7,7 @@
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, CommittedLog};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use protocol::{
     ids::{Offset, ProducerId},
     transaction::TransactionResult,

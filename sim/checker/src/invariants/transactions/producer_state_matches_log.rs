@@ -7,7 +7,7 @@
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{Batch, Exemption, PartitionTransaction, PartitionTransactions};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{ProducerId, TopicPartition};
 use storage::{event::BatchKind, producer_state::ProducerEntry};

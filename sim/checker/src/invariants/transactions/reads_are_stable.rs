@@ -5,7 +5,7 @@
 //! the high watermark is stale. It may also pass the deleted batches of a transaction that is still open.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::ReplicaEvent;
+use broker_events::ReplicaEvent;
 
 /// Compares the last stable offset of each `read_committed` fetch with the one of the committed log.
 pub const INVARIANT: Invariant = Invariant {

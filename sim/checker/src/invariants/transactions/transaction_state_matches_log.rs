@@ -7,7 +7,7 @@
 //! Exemption: a write that failed may be in the log although the coordinator never reported it.
 
 use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use broker_event::TransactionEvent;
+use broker_events::TransactionEvent;
 use collections::SortedMap;
 use protocol::ids::Offset;
 use transactions::record::TransactionRecord;

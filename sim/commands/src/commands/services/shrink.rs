@@ -6,7 +6,7 @@ use crate::{
 };
 use cli::output::CliError;
 use runtime::time;
-use service::minimize::{Minimization, MinimizationError, MinimizedService};
+use service_testing::minimize::{Minimization, MinimizationError, MinimizedService};
 use sim::{batch::saving, scenario::Scenario};
 use std::path::Path;
 

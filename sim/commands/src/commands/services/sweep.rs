@@ -7,7 +7,7 @@ use crate::{
 };
 use cli::output::CliError;
 use runtime::{task::block_on_real, time};
-use service::{
+use service_testing::{
     jobs::is_unusable,
     sweep::{self, SearchEvent, SearchLimits, SearchOptions},
 };

@@ -7,7 +7,7 @@ use crate::commands::{
 };
 use cli::output::CliError;
 use collections::SortedMap;
-use service::{
+use service_testing::{
     jobs::is_unusable,
     place,
     search::Stage,
@@ -71,7 +71,7 @@ pub fn describe_baseline(scenario: &Scenario, summary: &ServiceSummary, took: Du
     let of_topic = |(topic, counts): (&String, &SortedMap<String, u32>)| {
         let (outputs, place) = (counted(counts.values().sum::<u32>(), "output"), place(topic));
         match inputs.checked_sub(counts.len()) {
-            _ if counts.keys().any(|id| service::is_made_up(id)) => {
+            _ if counts.keys().any(|id| service_testing::is_made_up(id)) => {
                 format!("it writes {outputs} of its own to {place}")
             }
             Some(0) | None => format!("{inputs} inputs give {outputs} in {place}"),

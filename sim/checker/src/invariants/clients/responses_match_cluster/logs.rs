@@ -105,7 +105,7 @@ mod tests {
         clients::responses_match_cluster::INVARIANT,
         fixture::{Fixture, epoch_end},
     };
-    use broker_event::ReplicaEvent;
+    use broker_events::ReplicaEvent;
     use storage::event::AppendOrigin;
 
     #[test]

@@ -5,7 +5,7 @@ use super::{DueWork, nanos, reconnection_time};
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
 use crate::ledger::{Replica, SECOND};
-use broker_event::{DirectoryAction, ReplicaEvent};
+use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::{config::TopicConfig, record::Record};
 use protocol::ids::{BrokerId, Offset, TopicPartition};

@@ -8,7 +8,7 @@ use super::nanos;
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
 use crate::ledger::TransactionTransition;
-use broker_event::{ReplicaEvent, TransactionEvent};
+use broker_events::{ReplicaEvent, TransactionEvent};
 use client::connection::RequestStage;
 use collections::SortedMap;
 use groups::record::{CurrentAssignmentValue, Record};
