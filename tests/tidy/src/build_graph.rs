@@ -21,7 +21,8 @@ fn has(packages: &SortedSet<String>, name: &str) -> bool {
 
 #[test]
 fn production_build_has_no_simulation() {
-    let (production, development) = (packages("--edges=no-dev"), packages("--workspace --edges=no-dev"));
+    let production = packages("--edges=no-dev");
+    let development = packages("--workspace --edges=no-dev");
     for name in ["madsim", "gregor-sim", "gregor-service-testing"] {
         assert!(!has(&production, name) && has(&development, name), "{name}");
     }
@@ -32,8 +33,8 @@ fn production_build_has_no_simulation() {
 /// Otherwise `cargo test -p CRATE -p gregor-sim-program --lib` would compile the dependencies again.
 #[test]
 fn simulator_enables_every_feature_of_workspace() {
-    let (workspace, simulator) =
-        (packages("--workspace --edges=no-dev"), packages("--package=gregor-sim-program --edges=no-dev"));
+    let workspace = packages("--workspace --edges=no-dev");
+    let simulator = packages("--package=gregor-sim-program --edges=no-dev");
     let others: Vec<_> = workspace.difference(&simulator).filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!(others, ["gregor", "gregor-tidy"]);
 }

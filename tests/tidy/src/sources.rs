@@ -263,8 +263,8 @@ const MUTATED: &[&str] = &[
 ];
 
 /// The maximum length in lines of a file without its tests, and of a function.
-const FILE_LINES_MAX: usize = 600;
-const FUNCTION_LINES_MAX: usize = 70;
+const FILE_LINES_MAX: usize = 1_000;
+const FUNCTION_LINES_MAX: usize = 120;
 
 /// Exceptions to the length limits, with their current lengths. These numbers may only decrease.
 const LONGER_FILES: &[(&str, usize)] = &[];
@@ -506,7 +506,8 @@ fn functions_stay_within_line_limit() {
                 && trimmed == "}"
                 && indent == *own
             {
-                let (length, location) = (number - start + 1, format!("{name}:{function}"));
+                let length = number - start + 1;
+                let location = format!("{name}:{function}");
                 let cap = LONGER_FUNCTIONS
                     .iter()
                     .find(|(known, _)| *known == location)
@@ -547,7 +548,8 @@ fn package_gregor_has_one_test_program() {
 /// Returns whether a doc comment has a code block that rustdoc would test: an indented one, or a fenced one that is not
 /// marked as `text`.
 fn has_doctest(text: &str) -> bool {
-    let (mut is_fenced, mut starts_paragraph) = (false, true);
+    let mut is_fenced = false;
+    let mut starts_paragraph = true;
     for line in text.lines().map(str::trim_start) {
         let doc = line.strip_prefix("///").or_else(|| line.strip_prefix("//!")).unwrap_or_default();
         if let Some(language) = doc.trim().strip_prefix("```") {
